@@ -120,7 +120,7 @@ def order_admin_url(home: Path) -> str:
 
 
 def idempotency_header(key: str = "") -> dict[str, str]:
-    """Return an `Idempotency-Key` header with the given key, or with a new key if none is given."""
+    """Return an `Idempotency-Key` HTTP header with the value `key`, or with a new key if `key` is empty."""
     from libs.runtime.clock import IdGenerator, SystemClock
 
     return {IDEMPOTENCY_KEY_HEADER: key or IdGenerator(SystemClock()).new("cli")}

@@ -52,7 +52,10 @@ def parse_filters(where: list[str]) -> dict[str, str]:
 
 
 def find_transactions(base_url: str, state: str, filters: Mapping[str, str], limit: int) -> Iterator[dict[str, Any]]:
-    """Yield up to `limit` unfinished transactions that match all filters, oldest first."""
+    """Yield up to `limit` unfinished checkouts and cancellations that match all filters, oldest first.
+
+    They are read page by page from the order service's admin API.
+    """
     token, remaining = "", limit
     while remaining:
         query = {"state": state, "page_size": str(PAGE_SIZE), "page_token": token}
@@ -75,10 +78,11 @@ def run_bulk_action(
     dry_run: bool,
     as_json: bool,
 ) -> None:
-    """Apply an admin action to every matching transaction, and print the outcome for each.
+    """Apply an admin action, such as retry, to every unfinished transaction that matches `--where` filters.
 
-    With `dry_run`, only list the transactions. Exits with code 1 if any action fails. An interrupted run can be
-    repeated: resolved transactions no longer match, and with the same idempotency key no action is applied twice.
+    Prints the outcome for each. With `dry_run`, only lists the transactions. Exits with code 1 if any action fails. An
+    interrupted run can be repeated: resolved transactions no longer match, and with the same idempotency key no action
+    is applied twice.
     """
     import httpx
 

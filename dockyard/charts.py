@@ -25,7 +25,7 @@ PROCESS_COLOURS = {
 
 
 def create_figure(width: float, height: float) -> Figure:
-    """Create an empty figure of the given size in inches, with a white background so it is readable on any page."""
+    """Create an empty Matplotlib figure, sized in inches, with a white background that is readable on any page."""
     figure = Figure(figsize=(width, height), layout="constrained", facecolor="white")
     FigureCanvasAgg(figure)
     return figure
@@ -44,7 +44,7 @@ def set_categories(axes: Axes, names: Sequence[str]) -> None:
 
 
 def plot_rates(axes: Axes, totals: Sequence[float], samples: Sequence[Sequence[float]]) -> None:
-    """Plot each overall rate as a bar, with a dot for each of the samples that it was computed from."""
+    """Plot throughput as a bar chart: one bar per overall rate, with a dot for each individual measurement."""
     axes.bar(range(len(totals)), totals, color=SKY)
     for index, (rate, points) in enumerate(zip(totals, samples, strict=True)):
         axes.scatter([index + 0.25] * len(points), points, color=BLUE, s=10, zorder=3)

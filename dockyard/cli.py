@@ -43,7 +43,7 @@ HELP_SECTIONS = {
 
 
 class NarrowTerminalHelpCommand(TyperCommand):
-    """A command that prints plain-text help on narrow terminals, so that no word is truncated."""
+    """A Typer command class that prints plain-text help on narrow terminals, so that no word is truncated."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
@@ -54,7 +54,7 @@ class NarrowTerminalHelpCommand(TyperCommand):
 
 
 class SectionedHelpGroup(TyperGroup):
-    """The top-level command group, whose help lists the commands in the sections of `HELP_SECTIONS`."""
+    """The CLI's top-level command group, whose `--help` lists the commands under headings such as "Inspect"."""
 
     def list_commands(self, ctx: Any) -> list[str]:
         listed = [name for names in HELP_SECTIONS.values() for name in names if name in self.commands]

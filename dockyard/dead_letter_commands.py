@@ -46,7 +46,7 @@ def list_messages(
     limit: Annotated[int, typer.Option(help="Maximum number of messages per service.")] = 50,
     as_json: JsonOption = False,
 ) -> None:
-    """List the dead letters and deferred messages of all services."""
+    """List all services' failed (dead-lettered) and deferred messages."""
     from libs.kernel.errors import UnavailableError
 
     query = {"state": state, "page_size": str(limit)}
@@ -74,7 +74,7 @@ def retry(
     reason: ReasonOption,
     as_json: JsonOption = False,
 ) -> None:
-    """Retry a dead letter.
+    """Retry a message that a consumer failed to apply (a dead letter).
 
     Once it is applied, the deferred messages with the same ordering key are processed.
     """
@@ -90,7 +90,7 @@ def skip(
     evidence: Annotated[str, typer.Option(help="Evidence that the message is safe to skip.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Skip a dead letter permanently.
+    """Permanently skip a message that a consumer failed to apply (a dead letter).
 
     The message is recorded with the operator, the reason and the evidence.
     """
@@ -105,7 +105,7 @@ def skip(
 
 
 def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
-    """List the admin actions on a service's messages, newest first."""
+    """List operators' retries and skips of a service's messages, newest first."""
     page = request_json(_admin_url(home, service), "GET", "/v1/messages/actions")
     print_result(page, as_json, lambda: _actions_table(page["actions"]))
 

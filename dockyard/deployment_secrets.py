@@ -81,7 +81,7 @@ class SecretsDirectory:
         self._directory = directory
 
     def generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
-        """Write the secrets that do not exist yet, and return the paths of the new files."""
+        """Generate a deployment's missing passwords, keys and connection URLs, and return the new files' paths."""
         self._restrict_permissions()
         with self._lock():
             return self._generate(servers)
@@ -154,7 +154,7 @@ class SecretsDirectory:
         return match[1]
 
     def _generate_card_keys(self) -> dict[str, str]:
-        """Generate a key pair for card encryption, or return an empty dictionary if the pair already exists.
+        """Generate a key pair for encrypting card tokens, or return an empty dictionary if its files already exist.
 
         Raises:
             HostEnvironmentError: If only one key of the pair exists.
@@ -223,7 +223,10 @@ class SecretsDirectory:
         return DatabaseSpec(service, owner.database, owner.password)
 
     def _readonly_logins(self, owners: Mapping[str, DatabaseLogin]) -> Sequence[tuple[str, DatabaseLogin]]:
-        """Return the target file's database logins with their service names, except those that own the database."""
+        """Return the read-only database logins in the CLI's deployment file (`target.json`), with their services.
+
+        A login that uses the database owner's role is left out.
+        """
         self._read(TOOLS, TARGET_FILE)
         urls = RemoteDeployment.from_file(self._directory / TOOLS / TARGET_FILE).database_urls
         readers = [(name, self._parse_login(TOOLS, TARGET_FILE, url)) for name, url in urls.items() if name in owners]
@@ -289,7 +292,10 @@ def _generate_password() -> str:
 
 
 def _build_target_json(database_urls: Mapping[str, str]) -> str:
-    """Build the `--target` file for a CLI inside the deployment's network, where service names are host names."""
+    """Build the JSON file that tells the CLI (`--target`) a deployment's service addresses and database URLs.
+
+    Service names are used as host names, so the file works only inside the deployment's network.
+    """
     services = {
         name: ServiceAddress(
             name, service.http_port, service.grpc_port, f"http://{name}-admin:{service.admin_http_port}"

@@ -47,9 +47,10 @@ def extract_ca_certificate(ca_pem: str) -> str:
 
 
 def issue_certificate(ca_pem: str, names: Sequence[str], days: int = CERTIFICATE_VALIDITY_DAYS) -> tuple[str, str]:
-    """Issue a TLS certificate for the given DNS names, and return the certificate and its private key as PEM.
+    """Issue a TLS certificate for the DNS names in `names`, and return the certificate and its key as PEM.
 
-    The certificate also covers localhost and 127.0.0.1, and works for both servers and clients.
+    The CA in `ca_pem` signs it. The certificate also covers localhost and 127.0.0.1, and works for both servers and
+    clients.
     """
     ca_certificate = x509.load_pem_x509_certificate(ca_pem.encode())
     ca_key = load_pem_private_key(ca_pem.encode(), password=None)

@@ -78,7 +78,10 @@ class ReflectionClient:
         return json_format.MessageToDict(response, preserving_proto_field_name=True)
 
     def _connect(self) -> None:
-        """Wait for the server by opening an empty reflection stream."""
+        """Wait for the gRPC server to respond, and raise `UnavailableError` if it does not do so in time.
+
+        The check opens an empty server reflection call.
+        """
         reflect: Any = ServerReflectionStub(self._channel).ServerReflectionInfo
         try:
             list(reflect(iter(()), timeout=CONNECT_TIMEOUT_SECONDS, wait_for_ready=True))

@@ -9,7 +9,7 @@ from libs.kernel.errors import ConflictError, UnavailableError
 
 
 async def ship_order(services: RetryingHttpClient, order_id: str) -> dict[str, Any]:
-    """Dispatch the order's parcel and wait until the order service has recorded it.
+    """Dispatch a confirmed order's parcel and wait until the order service has marked the order as shipped.
 
     Returns:
         The order. Its status is still "confirmed" if the client's deadline passed after the dispatch.
@@ -44,7 +44,7 @@ def _check_confirmed(order: dict[str, Any]) -> None:
 
 
 async def _dispatch(services: RetryingHttpClient, order_id: str) -> None:
-    """Wait until shipping has consumed OrderConfirmed and released the shipment, then dispatch it."""
+    """Wait until the shipping service has released a confirmed order's shipment, then dispatch the shipment."""
     while (shipment := await _fetch_shipment(services, order_id)) is None or shipment["status"] in {"held", "booked"}:
         if not await services.pause():
             raise UnavailableError(f"shipping has not released order {order_id} yet: try again", code="not-released")

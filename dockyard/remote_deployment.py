@@ -23,14 +23,14 @@ T = TypeVar("T")
 
 
 class ServiceAddressMap(dict[str, T]):
-    """A dictionary keyed by service name that raises `HostEnvironmentError` if the target file omits a service."""
+    """A dictionary of a deployment's service addresses that raises `HostEnvironmentError` for a missing service."""
 
     def __missing__(self, service: str) -> T:
         raise HostEnvironmentError(f"the target file has no address for {service}: add it to `services`")
 
 
 class AdminUrlMap(dict[str, str]):
-    """Admin API URLs by service name. Looking up a missing service raises `HostEnvironmentError`."""
+    """A dictionary of admin API URLs by service name that raises `HostEnvironmentError` for a missing service."""
 
     def __missing__(self, service: str) -> str:
         raise HostEnvironmentError(
@@ -39,7 +39,7 @@ class AdminUrlMap(dict[str, str]):
 
 
 class PlatformEndpoints(Protocol):
-    """The service addresses and database URLs of a local or remote platform, each keyed by service name."""
+    """Protocol for a local or remote platform that exposes its addresses and database URLs by service name."""
 
     @property
     def urls(self) -> Mapping[str, str]: ...
@@ -53,7 +53,10 @@ class PlatformEndpoints(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class RemoteDeployment:
-    """A remote platform described by a target file. The CLI can call its services but cannot stop its processes."""
+    """The service addresses and database URLs of a deployed platform, loaded from the `--target` JSON file.
+
+    The CLI can call its services but cannot stop its processes.
+    """
 
     services: dict[str, ServiceAddress]
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
@@ -76,7 +79,11 @@ class RemoteDeployment:
 
     @classmethod
     def from_file(cls, path: Path) -> "RemoteDeployment":
-        """Load a deployment from a JSON file, and raise `HostEnvironmentError` if it is unreadable or invalid."""
+        """Load a deployment's service addresses and database URLs from a JSON file.
+
+        Raises:
+            HostEnvironmentError: If the file is unreadable or invalid.
+        """
         try:
             deployment = msgspec.json.decode(path.read_bytes(), type=cls)
         except OSError as error:

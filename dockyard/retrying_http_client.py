@@ -37,7 +37,7 @@ class RetryingHttpClient:
         return await self._request(service, "POST", path, json=body, headers=idempotency_header())
 
     async def pause(self) -> bool:
-        """Sleep for one poll interval and return True, or return False immediately if the deadline has passed."""
+        """Sleep before a retry or poll and return True, or return False at once if the client's deadline has passed."""
         if self.clock.monotonic() >= self.deadline:
             return False
         await self.clock.sleep(POLL_INTERVAL_SECONDS)
@@ -66,7 +66,7 @@ class RetryingHttpClient:
 async def open_client(
     urls: Mapping[str, str], clock: Clock, timeout_seconds: float
 ) -> AsyncIterator[RetryingHttpClient]:
-    """Open a client for the services at `urls` whose deadline is `timeout_seconds` from now."""
+    """Open an HTTP client for the services at `urls` that retries failures until `timeout_seconds` from now."""
     async with httpx.AsyncClient(
         timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(urls["order"])
     ) as http:

@@ -1,4 +1,4 @@
-"""Entry point that runs a service with safeguards disabled.
+"""Entry point that runs a service with safeguards such as its circuit breaker or rate limit disabled.
 
 Usage: `python -m dockyard.run_without_safeguards SERVICE NAME[,NAME]`.
 
@@ -27,14 +27,14 @@ from libs.resilience.retry_budget import RetryBudget
 
 
 class NullBarrier(PostgresBarrier):
-    """A null participant barrier that treats every saga command as new, so duplicates are executed again."""
+    """A disabled idempotency check (barrier) that treats every saga command as new, so duplicates run again."""
 
     async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
         return [FirstAttemptVerdict() for _ in requests]
 
 
 class NullInbox(Inbox):
-    """A null inbox that treats every message as new, so duplicates are processed again."""
+    """A disabled message deduplicator (inbox) that treats every message as new, so duplicates are applied again."""
 
     async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
         return dict.fromkeys(streams, 0)
@@ -83,9 +83,10 @@ class NullRateLimiter:
 
 
 async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome]:
-    """Return "cancel" for each transaction without writing to the decision log.
+    """Report every distributed transaction in `transaction_ids` as cancelled, without recording that decision.
 
-    This deliberately unsafe replacement lets the coordinator confirm a transaction that a participant has cancelled.
+    This deliberately unsafe replacement for the decision log lets the coordinator confirm a transaction that a
+    participant has cancelled.
     """
     return dict.fromkeys(transaction_ids, TransactionOutcome.CANCEL)
 
@@ -103,10 +104,10 @@ NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
 
 
 def safeguards_without(names: str) -> SafeguardFactories:
-    """Return the safeguards with null objects in place of the named ones.
+    """Return the factories for a service's safeguards, with the named ones replaced by no-op versions.
 
     Args:
-        names: Keys of `NULL_OBJECTS`, separated by commas.
+        names: The safeguards to disable, separated by commas, such as "breaker,retry-budget". See `NULL_OBJECTS`.
 
     Raises:
         KeyError: A name is unknown.
@@ -117,7 +118,7 @@ def safeguards_without(names: str) -> SafeguardFactories:
 
 
 def main(service: str, names: str) -> int:
-    """Run a service without the named safeguards, and return its exit code."""
+    """Run a service with the safeguards in `names`, such as its circuit breaker, disabled. Return its exit code."""
     process = import_module(f"services.{service}.main").PROCESS
     build = partial(process.build, safeguards=safeguards_without(names))
     print(f"{service} runs without these safeguards: {names}", file=sys.stderr)

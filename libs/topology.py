@@ -96,7 +96,7 @@ def _enabled_ports(ports: Mapping[int, str]) -> Mapping[int, str]:
 def _participant(
     name: str, number: int, peers: Mapping[str, tuple[str, bool]] | None = None, card_key_setting: str = ""
 ) -> ServiceSpec:
-    """Build the specification of a participant service, whose ports are derived from `number`.
+    """Build the ports and peers of a service that takes part in checkouts, deriving its ports from `number`.
 
     Every participant gets the coordinator's address, which it needs to resolve expired holds and prepared transactions.
     """

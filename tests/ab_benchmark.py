@@ -59,7 +59,10 @@ class BenchmarkRoundResult:
 
 
 class PlatformLoadGenerator:
-    """A closed-loop load on one platform, with the customers spread over the order service's replicas."""
+    """A load generator for one platform, whose simulated customers each place one order after another.
+
+    The customers are spread over the order service's replicas.
+    """
 
     def __init__(self, target: BenchmarkTarget, customers: int) -> None:
         self._target = target
@@ -75,7 +78,7 @@ class PlatformLoadGenerator:
         await self.run_round(WARM_UP_SECONDS)
 
     async def run_round(self, seconds: float) -> BenchmarkRoundResult:
-        """Place orders for `seconds`, and return their CPU cost and latency."""
+        """Run one benchmark round: place orders for `seconds`, and return the CPU time per order and median latency."""
         tally, processes, deadline = LoadResults(), self._target.pids.values(), self._clock.monotonic() + seconds
         before = sum(read_tree_cpu_seconds(processes).values())
         await run_closed_loop(

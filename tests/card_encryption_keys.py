@@ -1,4 +1,4 @@
-"""A card encryption key pair for the test run, like the one that `dockyard up` generates for a platform."""
+"""A key pair that encrypts card tokens in tests, like the one that `dockyard up` generates for a platform."""
 
 from libs.runtime.clock import SystemClock
 from libs.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor, generate_key_pair

@@ -64,7 +64,7 @@ DatabaseFactory = Callable[..., Awaitable[str]]
 
 
 class PlatformFactory(Protocol):
-    """A function that runs a local platform for the duration of a `with` block.
+    """The type of the `start_platform` fixture: a function that runs all services locally within a `with` block.
 
     By default the processes are forked from a preloaded interpreter, which is much faster. With `spawn=True` each one
     starts a new interpreter, as it does outside of tests.
@@ -172,7 +172,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 # The hook is optional because the mutation tests run without xdist.
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """Use two more workers than cores, because tests that start processes wait almost half of the time."""
+    """Return the number of pytest-xdist workers: two more than there are cores, up to `PROCESSES_MAX`.
+
+    Tests that start processes wait almost half of the time.
+    """
     return min((os.cpu_count() or 1) + 2, PROCESSES_MAX)
 
 
@@ -202,7 +205,7 @@ def detect_leaked_resources() -> Iterator[None]:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print the failpoints and models that passing tests recorded, from all workers."""
+    """Print the crash points that were tested and the models that were checked, at the end of the pytest report."""
     passed = [report for report in terminalreporter.stats.get("passed", []) if report.when == "call"]
     for name, (title, count_label) in SUMMARY_SECTIONS.items():
         lines = sorted(str(value) for report in passed for key, value in report.user_properties if key == name)
@@ -261,7 +264,7 @@ async def clean_redis(redis_server: str) -> str:
 
 @pytest.fixture(scope="session")
 def administrator(postgres_server: str) -> Iterator[TempDatabaseManager]:
-    """Yield an admin connection to the session's PostgreSQL, and drop the test databases afterwards."""
+    """Yield the manager of temporary test databases, and drop all of its databases when the session ends."""
     administrator = TempDatabaseManager(postgres_server)
     try:
         administrator.run_sync(administrator.create_role())
@@ -273,7 +276,7 @@ def administrator(postgres_server: str) -> Iterator[TempDatabaseManager]:
 
 @pytest_asyncio.fixture
 async def make_database(administrator: TempDatabaseManager) -> AsyncIterator[DatabaseFactory]:
-    """Yield a function that creates a database for this test and returns its URL.
+    """Yield a function that creates a temporary database and returns its URL. The database is dropped after the test.
 
     Call it as `await make_database(hint, migrations_dir=None, seed_sql=())`. An unprivileged role owns the database.
     With `migrations_dir`, the database is a copy of a template that is migrated and seeded once per session.

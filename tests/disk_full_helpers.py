@@ -12,7 +12,7 @@ from tests import process_logs
 
 @contextmanager
 def small_disk(mount_point: Path, megabytes: int) -> Iterator[Path]:
-    """Mount a tmpfs of the given size for the duration of the block. Skip the test if mounting is not allowed."""
+    """Mount a tmpfs of `megabytes` for the duration of a `with` block. Skip the test if mounting is not allowed."""
     mount_point.mkdir()
     options = f"size={megabytes}m,mode=711"
     mounted = subprocess.run(

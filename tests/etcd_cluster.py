@@ -66,7 +66,7 @@ class EtcdCluster:
         )
 
     def find_leader(self) -> int | None:
-        """Return the index of the node that reports itself as the leader, or None if no reachable node does."""
+        """Return the index of the etcd node that reports itself as the leader, or None if no reachable node does."""
         for number, port in enumerate(self._client_ports):
             try:
                 status = httpx.post(f"http://{HOST}:{port}/v3/maintenance/status", json={}, timeout=1, trust_env=False)

@@ -32,7 +32,7 @@ def run(
 
 
 def _run(module: str, arguments: Sequence[str], environ: Mapping[str, str], output_paths: Sequence[Path]) -> None:
-    """Run the module as `__main__` in the forked child. `multiprocessing` sets the exit code."""
+    """Run a module as `__main__` in a forked child, with its output redirected to `output_paths`."""
     for descriptor, path in enumerate(output_paths, 1):
         with path.open("wb") as file:
             os.dup2(file.fileno(), descriptor)

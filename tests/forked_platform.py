@@ -49,7 +49,7 @@ def start(home: PlatformHomeDirectory, options: PlatformOptions) -> "Connection[
 
 
 def _supervise(home: PlatformHomeDirectory, options: PlatformOptions, tether: "Connection[str, object]") -> None:
-    """Run the supervisor as `dockyard.local.detached_supervisor` does, but make it fork its Python children."""
+    """Run the platform's process supervisor until `tether` closes, making it fork services instead of spawning them."""
     os.setsid()
     with home.log("supervisor").open("ab") as log:
         os.dup2(log.fileno(), 1)

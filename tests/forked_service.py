@@ -52,7 +52,7 @@ def set_clock_ahead(seconds: float) -> None:
 
 
 def _arm_failpoints_from_pipe(pipe: "Connection[str, str]") -> None:
-    """Arm and acknowledge each failpoint received on the pipe. Kill this process when the pipe closes."""
+    """Arm and acknowledge each crash point (failpoint) named on a pipe. Kill this process when the pipe closes."""
     with suppress(EOFError, OSError):
         while True:
             failpoints.arm(pipe.recv())
@@ -68,7 +68,7 @@ def _serve(
     clock_offset_seconds: float,
     pipe: "Connection[str, str]",
 ) -> None:
-    """Run the service's main function in the forked child."""
+    """Run a service's main function in a forked child, with the test's environment, log file and clock offset."""
     os.environ.update(environ)
     descriptor = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(descriptor, 1)
@@ -115,9 +115,9 @@ class ForkedService:
         self._pipe: Connection[str, str] | None = None
 
     def start(self, failpoint: str = "", **settings: str) -> None:
-        """Start the service, and wait until it is ready or its failpoint has killed it.
+        """Start the service in a forked process, and wait until it is ready or has crashed at `failpoint`.
 
-        `settings` are additional settings of the service, by field name.
+        `settings` override settings of the service, by field name.
         """
         assert self._process is None or not self._process.is_alive(), f"{self.service} is running"
         fields = {"failpoint": failpoint, **settings}
@@ -143,7 +143,7 @@ class ForkedService:
         return is_ready(self.url)
 
     def arm(self, failpoint: str) -> None:
-        """Arm a failpoint, so that the service is killed the next time it reaches that point."""
+        """Make the running service crash the next time that it reaches a named point in its code (a failpoint)."""
         assert self._pipe is not None
         self._pipe.send(failpoint)
         self._pipe.recv()

@@ -26,7 +26,7 @@ NO_FSYNC_SETTINGS = {"fsync": "off", "full_page_writes": "off"}
 
 @contextmanager
 def server_directory() -> Iterator[Path]:
-    """Yield a temporary directory that the servers' OS user can enter. pytest's own directories are private."""
+    """Yield a temporary directory that the OS user of PostgreSQL can enter, unlike pytest's own directories."""
     directory = Path(tempfile.mkdtemp(prefix="dockyard-test-"))
     directory.chmod(0o711)
     try:
@@ -52,7 +52,7 @@ def running_postgres(directory: Path | None = None) -> Iterator[str]:
 
 @contextmanager
 def private_postgres(directory: Path, name: str, **settings: str) -> Iterator[str]:
-    """Run a new PostgreSQL server with these settings for the duration of the block, and yield its admin URL."""
+    """Run a new PostgreSQL server, configured by `settings`, during a `with` block, and yield its admin URL."""
     account = server_user()
     binaries = ensure_accessible(find_binaries(os.environ.get("PATH", "")), account, directory / "installed")
     plan = PostgresConfig(

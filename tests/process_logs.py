@@ -38,7 +38,7 @@ def watching(directory: Path) -> Iterator[None]:
 
 
 def save(directory: Path) -> None:
-    """Keep the logs under a directory for the current test's report. Call it before deleting the directory."""
+    """Keep the logs under a directory for the current test's failure report, before the directory is deleted."""
     _saved.update(_read(directory))
 
 

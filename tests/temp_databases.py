@@ -61,7 +61,7 @@ class TempDatabaseManager:
         await self._execute(f"CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'")
 
     async def create_database(self, hint: str, migrations_dir: Path | None, seed_sql: Sequence[str]) -> str:
-        """Create a database that the test role owns, and return its name."""
+        """Create a test database, empty or copied from a migrated and seeded template, and return its name."""
         template = "template1" if migrations_dir is None else await self._ensure_template(migrations_dir, seed_sql)
         name = f"t_{RUN_ID}_{hint.replace('-', '_')[:24]}_{secrets.token_hex(3)}"
         await self._execute(
@@ -70,7 +70,7 @@ class TempDatabaseManager:
         return name
 
     async def get_template_url(self, migrations_dir: Path, seed_sql: Sequence[str]) -> str:
-        """Return the URL of the template that `create_database` copies. Tests must not write to it."""
+        """Return the URL of the migrated template of the test databases, creating it if needed. Do not write to it."""
         return self.url_for(await self._ensure_template(migrations_dir, seed_sql))
 
     async def drop(self, *names: str) -> None:

@@ -44,7 +44,7 @@ def install_provider() -> None:
 
 @contextmanager
 def recording() -> Iterator[InMemorySpanExporter]:
-    """Sample every new trace, and collect the spans that end in the block."""
+    """Sample every new trace during a `with` block, and yield an in-memory exporter with the finished spans."""
     _RECORDER.exporter = InMemorySpanExporter()
     try:
         yield _RECORDER.exporter
@@ -53,5 +53,5 @@ def recording() -> Iterator[InMemorySpanExporter]:
 
 
 def in_trace(traceparent: str, tracestate: str = "", baggage: str = "") -> AbstractContextManager[None]:
-    """Run a block as if a client had sent these headers."""
+    """Return a context manager that sets the trace context as if a client had sent these W3C trace headers."""
     return use_context(restore_context(traceparent, tracestate, baggage))

@@ -13,7 +13,7 @@ class ForcedRollbackError(Exception):
 
 @asynccontextmanager
 async def rolled_back(database: Database) -> AsyncIterator[Connection]:
-    """Run the block in a transaction and roll it back."""
+    """Run a `with` block in a database transaction that is always rolled back, and yield its connection."""
     with suppress(ForcedRollbackError):
         async with database.transaction() as connection:
             yield connection

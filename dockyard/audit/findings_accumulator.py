@@ -21,10 +21,11 @@ from dockyard.audit.warnings import AuditWarning, collect_warnings
 
 
 class FindingsAccumulator:
-    """Collector that audits records chunk by chunk, and keeps only violations, warnings and totals.
+    """Collector of audit results, which checks database records in chunks and keeps only violations and totals.
 
-    `in_flight` counts unfinished work: running checkouts, payments that await the payment provider, and replicated data
-    that still lags. Pending naive orders are not counted, because they never resume.
+    It also keeps the warnings. `in_flight` counts unfinished work: running checkouts, payments that await the payment
+    provider, and replicated data that still lags. Pending orders of the uncoordinated (naive) mode are not counted,
+    because they never resume.
     """
 
     def __init__(self) -> None:
@@ -51,7 +52,7 @@ class FindingsAccumulator:
         self.warnings += collect_warnings(chunk)
 
     def collect_violations(self) -> list[GuaranteeViolation]:
-        """Return all violations of the scan, sorted. Call this after the last chunk has been added."""
+        """Return all guarantee violations that the audit scan found, sorted. Call this after the last chunk."""
         index = replace(build_index(AuditRecords()), totals=self._totals)
         return sorted([*self._violations, *apply_rules(AGGREGATE_RULES, self._stock_and_capacity, index)])
 

@@ -29,9 +29,9 @@ PREPARED_AGE_SECONDS_MAX = 60.0
 
 
 def check_g1_no_abandoned_orders(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
-    """Check that every pending order has a checkout that is running, or parked with a reason.
+    """Check that every pending order has a checkout that is running, or parked for an operator with a reason.
 
-    Naive orders have no checkout, so a pending one is always a violation.
+    Orders of the uncoordinated (naive) mode have no checkout, so a pending one is always a violation.
     """
     for order in records.orders:
         if order.status != "pending":
@@ -54,9 +54,9 @@ def _describe_abandoned(order: OrderRecord, *, has_checkout: bool) -> str:
 
 
 def check_g1_choreography_deadlines(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
-    """Check that no choreographed checkout is still in flight long after its deadline.
+    """Check that no choreographed (event-driven) checkout is still in flight long after its deadline.
 
-    A checkout must be aborted at its first deadline, and parked at its second.
+    A checkout must be aborted at its first deadline, and parked for an operator at its second.
     """
     for choreography in records.choreographies:
         if (
@@ -147,7 +147,10 @@ def _check_shipment_booked(order: OrderRecord, index: TransactionIndex) -> Itera
 
 
 def check_g4_failed_orders_compensated(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
-    """Check that rejected, cancelled and abandoned orders have no remaining charge, deduction or shipment."""
+    """Check that rejected, cancelled and abandoned orders have no remaining charge, stock deduction or shipment.
+
+    An order is abandoned if it is pending and no checkout is left to finish it.
+    """
     for order in records.orders:
         if order.status in FAILED_ORDER_STATUSES or index.is_abandoned(order):
             yield from _check_compensated(order, index)
@@ -182,7 +185,10 @@ def check_g4_holds_released(records: AuditRecords, index: TransactionIndex) -> I
 
 
 def _find_holds(order: OrderRecord, index: TransactionIndex) -> Iterator[tuple[str, ...]]:
-    """Yield each unreleased hold of an order, as a description followed by the ids of related records."""
+    """Yield each reservation of stock, money or carrier capacity that an order still holds.
+
+    Each item is a description followed by the ids of related records.
+    """
     for deduction in index.deductions.get(order.order_id, ()):
         if deduction.status == HELD:
             yield (f"its stock is held: {dict(deduction.lines)}",)
@@ -200,7 +206,10 @@ def _find_holds(order: OrderRecord, index: TransactionIndex) -> Iterator[tuple[s
 def check_g4_prepared_transactions_resolved(
     records: AuditRecords, index: TransactionIndex
 ) -> Iterator[GuaranteeViolation]:
-    """Check that no prepared transaction outlives its order or the age limit, since it keeps rows locked."""
+    """Check that no prepared (two-phase commit) transaction is too old or outlives its order's checkout.
+
+    A prepared transaction keeps its rows locked until it is resolved.
+    """
     orders = {order.order_id: order for order in records.orders}
     for prepared in records.prepared:
         ids = (prepared.transaction_id, prepared.gid) if prepared.transaction_id else (prepared.gid,)

@@ -9,7 +9,10 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class OrderRecord:
-    """Order as computed from its events or as stored in the read model. `lines` maps SKU to quantity."""
+    """Audit record of one order, computed from its events or copied from the read model.
+
+    `lines` maps SKU to quantity.
+    """
 
     order_id: str
     status: str
@@ -23,7 +26,7 @@ class OrderRecord:
 
 @dataclass(frozen=True, slots=True)
 class SagaStatusRecord:
-    """Status of a saga as read by the audit: "running" (including compensating), "parked" or "ended"."""
+    """Audit record of a saga's status: "running" (also if compensating), "parked" for an operator, or "ended"."""
 
     saga_id: str
     status: str
@@ -32,7 +35,7 @@ class SagaStatusRecord:
 
 @dataclass(frozen=True, slots=True)
 class ChoreographyStatusRecord:
-    """Progress of a choreographed checkout, as tracked by the order service.
+    """Audit record of the progress of a choreographed (event-driven) checkout, as the order service tracks it.
 
     `status` is "running", "aborted", "parked" or "ended". `overdue_seconds` is the time since the deadline, and is
     negative before it.
@@ -46,9 +49,10 @@ class ChoreographyStatusRecord:
 
 @dataclass(frozen=True, slots=True)
 class PreparedTransactionRecord:
-    """Unresolved prepared transaction of a two-phase commit in a service's database.
+    """Audit record of a two-phase commit transaction that is prepared in a service's database but not resolved.
 
-    `transaction_id` is parsed from `gid`, and is empty if Dockyard did not prepare the transaction.
+    `transaction_id` is parsed from PostgreSQL's global id, `gid`. It is empty if Dockyard did not prepare the
+    transaction.
     """
 
     service: str
@@ -59,7 +63,7 @@ class PreparedTransactionRecord:
 
 @dataclass(frozen=True, slots=True)
 class ProductListingRecord:
-    """Name and price of a product, either in inventory or in the order service's replicated catalogue.
+    """Audit record of a product's name and price, from inventory or from the order service's catalogue copy.
 
     Every change increments `revision`.
     """
@@ -73,9 +77,9 @@ class ProductListingRecord:
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterCountRecord:
-    """Number of dead letters and messages blocked behind them, for one consumer group and ordering key.
+    """Audit record that counts dead letters (failed messages) and the messages blocked behind them.
 
-    `error` is the error of the first message.
+    It covers one consumer group and one ordering key (`subject`). `error` is the error of the first message.
     """
 
     service: str
@@ -87,7 +91,7 @@ class DeadLetterCountRecord:
 
 @dataclass(frozen=True, slots=True)
 class ForcedAdminActionRecord:
-    """Admin action that an operator forced although the services' records contradicted it."""
+    """Audit record of an admin action that an operator forced although the services' records contradicted it."""
 
     transaction_id: str
     action_type: str
@@ -106,7 +110,10 @@ class ProductStockRecord:
 
 @dataclass(frozen=True, slots=True)
 class StockDeductionRecord:
-    """Stock that a transaction took from inventory. `status` is "held", "deducted" or "restocked"."""
+    """Audit record of the stock that one order or other transaction took from inventory.
+
+    `status` is "held", "deducted" or "restocked".
+    """
 
     transaction_id: str
     status: str
@@ -125,7 +132,7 @@ class PaymentRecord:
 
 @dataclass(frozen=True, slots=True)
 class LedgerEntrySumRecord:
-    """Sum of a ledger entry's postings in one currency, which is zero if the entry is balanced."""
+    """Audit record of the sum of a ledger entry's postings in one currency, which is zero if it is balanced."""
 
     entry_id: str
     currency: str
@@ -135,7 +142,7 @@ class LedgerEntrySumRecord:
 
 @dataclass(frozen=True, slots=True)
 class PaymentBalanceRecord:
-    """Amount that the ledger shows as charged to the customer for one payment, net of refunds."""
+    """Audit record of the amount that the ledger shows as charged for one payment, net of refunds."""
 
     payment_id: str
     charged_minor: int
@@ -164,9 +171,9 @@ class ShipmentRecord:
 
 @dataclass(frozen=True, slots=True)
 class ProviderChargeRecord:
-    """Charge as stored by the payment provider. `status` is "authorised", "captured" or "voided".
+    """Audit record of a card charge as the payment provider stores it.
 
-    Only a captured charge has moved money.
+    `status` is "authorised", "captured" or "voided". Only a captured charge has moved money.
     """
 
     charge_id: str
@@ -187,7 +194,11 @@ class ProviderChargeRecord:
 
 @dataclass(frozen=True, slots=True)
 class AuditRecords:
-    """Records to audit: either all of them, or a chunk that holds every record of its transactions."""
+    """Container for the database rows that the audit checks for consistency: orders, payments, stock and more.
+
+    It holds either all rows of all services, or one chunk of them. The rows that belong to one order are never split
+    across chunks.
+    """
 
     orders: Sequence[OrderRecord] = field(default_factory=tuple)
     read_model: Sequence[OrderRecord] = field(default_factory=tuple)

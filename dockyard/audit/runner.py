@@ -54,10 +54,11 @@ async def audit_databases(
 async def run_audit(
     read: RecordReader, clock: Clock, settle_timeout_seconds: float, on_progress: Callable[[str], None]
 ) -> AuditReport:
-    """Scan the records repeatedly, and report only the violations that appear in two consecutive scans.
+    """Scan the databases' records repeatedly, and report the guarantee violations found twice in a row.
 
-    The databases' snapshots are taken at slightly different times. A change between two snapshots can cause a false
-    violation, which disappears in the next scan.
+    Scanning first repeats until no work is in flight or the settle timeout expires. The databases' snapshots are taken
+    at slightly different times. A change between two snapshots can cause a false violation, which disappears in the
+    next scan.
     """
     deadline = clock.monotonic() + settle_timeout_seconds
     previous_keys: Collection[ViolationKey] = ()
@@ -76,7 +77,7 @@ async def run_audit(
 async def _scan_until_settled(
     read: RecordReader, clock: Clock, deadline: float, on_progress: Callable[[str], None]
 ) -> FindingsAccumulator:
-    """Rescan the records until no work is in flight or the deadline passes, and return the last findings."""
+    """Repeat the audit scan until no work is in flight or the deadline passes, and return the last findings."""
     while True:
         findings = FindingsAccumulator()
         async with aclosing(read()) as chunks:
@@ -89,5 +90,5 @@ async def _scan_until_settled(
 
 
 def _violation_key(violation: GuaranteeViolation) -> ViolationKey:
-    """Return the rule and ids that identify a violation across scans, since its message can change."""
+    """Return the rule and ids that identify an audit violation across scans, since its message can change."""
     return violation.rule, violation.ids

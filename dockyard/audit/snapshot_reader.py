@@ -170,7 +170,7 @@ TABLE_QUERIES = (
 
 
 async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[AuditRecords, None]:
-    """Yield the audit records of all databases in chunks that never split a transaction.
+    """Yield the rows that the audit checks, from all databases, in chunks that keep each order's rows together.
 
     Raises:
         UnavailableError: If a database cannot be read.

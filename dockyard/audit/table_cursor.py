@@ -15,14 +15,14 @@ PAGE_SIZE = 2_000
 
 @dataclass(frozen=True, slots=True)
 class TableQuery:
-    """SQL query whose rows fill one field of `AuditRecords`.
+    """SQL query that reads one kind of record for the audit, such as payments, from one service's database.
 
     Attributes:
         service: The service whose database is queried.
-        field: Name of the field in `AuditRecords`.
+        field: The field of `AuditRecords` that receives the records.
         record_factory: Builds a record from the columns of a row.
-        key_column: The column with the transaction id. It must sort bytewise and have the same name in the record. If
-            empty, all rows are read at once.
+        key_column: The column with the transaction id, by which the rows are sorted and split into chunks. It must sort
+            bytewise and have the same name in the record. If empty, all rows are read at once.
     """
 
     service: str
@@ -50,11 +50,17 @@ class TableCursor:
 
     @property
     def last_key(self) -> str | None:
-        """The transaction id of the last buffered row, which may have more rows. None if all rows are fetched."""
+        """The transaction id of the cursor's last buffered row, or None if the query has no more rows to fetch.
+
+        Further rows with this id may not have been fetched yet.
+        """
         return None if self._is_exhausted else self.table.get_key(self._buffer[-1])
 
     async def fill(self, connection: "asyncpg.Connection[asyncpg.Record]") -> None:
-        """Fetch rows until the buffer holds a full page and a complete transaction, or no rows are left."""
+        """Fetch rows into the cursor's buffer until it holds a full page or the query has no more rows.
+
+        Fetching also continues until the buffer holds all rows of at least one transaction id.
+        """
         self._cursor = self._cursor or await connection.cursor(self.table.ordered_query)
         while not self._is_exhausted and (len(self._buffer) < PAGE_SIZE or self._first_key == self.last_key):
             page = await self._cursor.fetch(PAGE_SIZE)

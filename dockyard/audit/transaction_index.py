@@ -32,7 +32,7 @@ ORDER_ID_PREFIX = "ord_"
 
 @dataclass(frozen=True, slots=True, order=True)
 class GuaranteeViolation:
-    """Violation of a guarantee, found by an audit rule.
+    """Audit finding that the stored data violates one of the platform's guarantees, such as a double charge.
 
     Attributes:
         ids: Ids of the affected records.
@@ -49,7 +49,7 @@ class GuaranteeViolation:
 
 @dataclass(frozen=True, slots=True)
 class StockAndParcelTotals:
-    """Totals over transactions: deducted and held stock by SKU, and parcels by carrier, zone and date."""
+    """The audit's totals over many orders: deducted and held stock by SKU, and parcels by carrier, zone and date."""
 
     deducted: Counter[str] = field(default_factory=Counter)
     held: Counter[str] = field(default_factory=Counter)
@@ -63,7 +63,7 @@ class StockAndParcelTotals:
 
 @dataclass(frozen=True, slots=True)
 class TransactionIndex:
-    """Audit records grouped by transaction id: each order's checkout and its effects in the other services."""
+    """Audit lookup from an order or transaction id to its checkout, payments, stock deductions and shipments."""
 
     charges: Mapping[str, Sequence[ProviderChargeRecord]]
     payments: Mapping[str, Sequence[PaymentRecord]]

@@ -19,7 +19,7 @@ class AuditWarning:
 
 
 def collect_warnings(records: AuditRecords) -> list[AuditWarning]:
-    """Return the warnings about dead letters and forced admin actions in the records, sorted."""
+    """Return the audit's warnings about dead letters and about admin actions that an operator forced, sorted."""
     return sorted((*_warn_of_dead_letters(records), *_warn_of_forced_actions(records)))
 
 
@@ -31,7 +31,10 @@ def _warn_of_dead_letters(records: AuditRecords) -> Iterator[AuditWarning]:
 
 
 def _warn_of_forced_actions(records: AuditRecords) -> Iterator[AuditWarning]:
-    """Yield a warning for each forced admin action, since it may explain violations of the same order."""
+    """Yield an audit warning for each admin action that an operator forced against the services' records.
+
+    Such an action may explain violations of the same order.
+    """
     for record in records.forced_actions:
         message = (
             f"{record.operator} forced `{record.action_type}` against the services' records: {record.justification}"

@@ -103,7 +103,10 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
 
 
 def _reject_unused_options(context: typer.Context, *, sweep: bool) -> None:
-    """Raise `InvalidRequestError` if the command line has an option that this kind of benchmark would ignore."""
+    """Raise `InvalidRequestError` if `dockyard bench` got an option that it would ignore.
+
+    Some options apply only with `--sweep`, and others only without it.
+    """
     for name in SINGLE_RUN_OPTIONS if sweep else SWEEP_OPTIONS:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
@@ -130,7 +133,7 @@ def _run_measurement(measure: "BenchmarkFunction[P, R]", plan: P, target: "Bench
 
 
 def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
-    """Build the benchmark target for a running platform: its addresses, databases and process ids.
+    """Collect the service addresses, database URLs and process ids needed to benchmark a running platform.
 
     Only processes that `dockyard up` started are included in CPU measurements.
     """

@@ -100,7 +100,7 @@ def add_carrier(
     key: IdempotencyKeyOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Add a carrier, or update its daily capacity."""
+    """Add a shipping carrier, or update its daily capacity."""
     carrier = {"carrier_id": carrier_id, "name": name or carrier_id, "zones": [_parse_zone(zone) for zone in zones]}
     added = request_json(
         find_platform(home).urls["shipping"], "POST", "/v1/carriers", json=carrier, headers=idempotency_header(key)
@@ -111,7 +111,7 @@ def add_carrier(
 def list_carriers(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
-    """List carriers with their daily capacity per country."""
+    """List shipping carriers with their daily capacity per country."""
     from dockyard.tables import render_page
 
     query = {"page_size": str(limit), "page_token": after}

@@ -1,4 +1,4 @@
-"""The `dockyard compare` command, which measures the coordination modes side by side."""
+"""The `dockyard compare` command, which benchmarks the ways to coordinate a checkout, such as saga and TCC."""
 
 import sys
 from typing import TYPE_CHECKING, Annotated
@@ -29,9 +29,10 @@ def compare(
     keep: Annotated[bool, typer.Option("--keep", help="Keep the temporary platform's data and logs.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Compare the cost and guarantees of the coordination modes.
+    """Compare the cost and guarantees of the checkout coordination modes.
 
-    Runs the same orders in each mode on a temporary platform with empty databases, and removes the platform afterwards.
+    The modes are orchestrated and choreographed sagas, TCC, two-phase commit and naive (no coordination). Runs the same
+    orders in each mode on a temporary platform with empty databases, and removes the platform afterwards.
 
     Exits with code 1 if any mode except naive leaves an order unfinished or fails the audit.
     """

@@ -60,9 +60,10 @@ def create_secrets(
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:
-    """Create the roles and databases named in the secrets, if they are missing.
+    """Create a deployment's missing PostgreSQL roles and databases.
 
-    Also sets up the audit's read-only role, and checks that every login works.
+    Their names and passwords come from the secrets directory. Also sets up the audit's read-only role, and checks that
+    every login works.
     """
     import asyncio
 

@@ -145,7 +145,10 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
 
 
 def history(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_json: JsonOption = False) -> None:
-    """List an order's stored events, oldest first."""
+    """Print the events recorded for an order, oldest first.
+
+    Shows the version, time, type and data of each event in the order service's event store, such as OrderPlaced.
+    """
     response = request_json(url or order_url(home), "GET", f"{_order_path(order_id)}/history")
     print_result(response, as_json, lambda: _events_table(response["events"]))
 
@@ -158,7 +161,10 @@ def list_orders(
     url: OrderUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List orders, newest first."""
+    """Print one page of orders, newest first.
+
+    Shows each order's status, customer, lines and total.
+    """
     from dockyard.tables import render_page
 
     query = {"customer": customer, "page_size": str(limit), "page_token": after}
@@ -212,7 +218,7 @@ def _events_table(events: list[dict[str, Any]]) -> "ResponsiveTable":
 
 
 def _format_value(value: Any) -> str:
-    """Format an event field for display: money as an amount, and lists and objects as their joined values."""
+    """Format a field of an order event for display: money as an amount, lists and objects as joined values."""
     if isinstance(value, dict):
         return format_money(value) if "minor_units" in value else " ".join(map(_format_value, value.values()))
     return "; ".join(map(_format_value, value)) if isinstance(value, list) else str(value)

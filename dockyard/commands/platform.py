@@ -216,7 +216,7 @@ def _urls_table(value: dict[str, Any]) -> "ResponsiveTable":
 
 
 def down(home: HomeOption, as_json: JsonOption = False) -> None:
-    """Stop the services, then Redis and PostgreSQL."""
+    """Stop the local platform: the services, then Redis and PostgreSQL."""
     from dockyard.local.platform import LocalPlatform
 
     stopped = LocalPlatform.open(home).down()
@@ -231,7 +231,7 @@ def restart(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Restart services one at a time without dropping requests.
+    """Restart local services one at a time without dropping requests.
 
     Runs database migrations first. The new processes load the current code.
     """
@@ -266,7 +266,7 @@ def restart(
 
 
 def status(home: HomeOption, as_json: JsonOption = False) -> None:
-    """Show each process's state and any problems."""
+    """Show the state of the platform's processes and any problems."""
     from dockyard.local.platform import LocalPlatform
     from dockyard.local.status import get_deployment_status, get_local_status
     from dockyard.remote_deployment import RemoteDeployment
@@ -313,7 +313,11 @@ def _status_table(snapshot: "PlatformStatusReport", home: "PlatformHomeDirectory
 
 
 def _health_notes(process: "ProcessStatusReport") -> "Iterator[str]":
-    """Yield status lines for a process's lease, lagging components, parked items and open circuit breakers."""
+    """Yield the notes that `dockyard status` prints about one service process.
+
+    They cover its lease for running sagas, lagging components, items that wait for an operator, and open circuit
+    breakers.
+    """
     if process.lease and process.lease.members > 1:
         lease_info = f"lease {process.lease.token}, {process.lease.remaining_seconds:.1f} s left"
         yield f"{process.name}: 1 of {process.lease.members} replicas, owns {process.lease.sagas} sagas ({lease_info})"

@@ -52,7 +52,7 @@ def rebuild_projection(
 
 
 def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Repeat the projection rebuild request until the rebuild is done, and yield each progress response.
+    """Repeat the request to rebuild the order read model until it is done, and yield each progress response.
 
     After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
     """

@@ -36,9 +36,9 @@ def seed(
     ] = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Load sample products and carriers.
+    """Load sample products and shipping carriers.
 
-    Waits until they can be ordered. Safe to repeat: existing products and carriers keep their prices, stock and
+    Waits until the products can be ordered. Safe to repeat: existing products and carriers keep their prices, stock and
     capacity.
     """
     import asyncio

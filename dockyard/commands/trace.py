@@ -62,7 +62,7 @@ def trace(
 
 
 def _external_collector(home: Path) -> str:
-    """Return the collector that the platform exports spans to, or "" if spans are stored in the data directory."""
+    """Return the trace collector that the platform exports spans to, or "" if spans are stored locally."""
     from dockyard.local.platform_home import PlatformHomeDirectory
     from dockyard.local.process_specs import traces_endpoint
     from dockyard.local.state import load

@@ -57,7 +57,10 @@ def list_transactions(
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List unfinished transactions of all coordination modes, oldest first."""
+    """List unfinished checkouts and cancellations, oldest first.
+
+    Covers the distributed transactions of all coordination modes.
+    """
     from dockyard.tables import render_page
 
     query = {"state": state, "page_size": str(limit), "page_token": after}
@@ -66,7 +69,10 @@ def list_transactions(
 
 
 def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
-    """Show a transaction, what it is waiting for, and its admin actions."""
+    """Show the status of one checkout or cancellation.
+
+    Includes what the transaction is waiting for, and the admin actions that operators have taken on it.
+    """
     detail = request_json(url or order_admin_url(home), "GET", _transaction_path(transaction_id))
     print_result(detail, as_json, lambda: _render_transaction(detail["transaction"], detail["actions"]))
 
@@ -83,7 +89,7 @@ def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Retry a parked transaction.
+    """Retry a transaction that is parked for an operator.
 
     A saga resumes at its stuck step. For a choreographed checkout, the participants retry their compensations.
     """
@@ -108,7 +114,7 @@ def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Skip a stuck step of a parked saga.
+    """Skip the stuck step of a saga that is parked for an operator.
 
     Marks the step as completed, or as compensated if the saga is compensating, and sends no more commands for it. The
     request is rejected if the participant's records contradict this, unless you pass --force.
@@ -153,7 +159,7 @@ def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Close a parked or stalled transaction without running its remaining steps.
+    """Close a stuck checkout or cancellation without running its remaining steps.
 
     A pending order is rejected or cancelled. Unless you pass --force, the request is rejected if the saga log or the
     services' records show something left to complete or compensate.
@@ -179,7 +185,10 @@ def actions(
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List admin actions on transactions, including rejected ones, newest first."""
+    """List operators' admin actions on transactions, newest first.
+
+    The actions are retry, skip, compensate and close. Rejected attempts are listed too.
+    """
     from dockyard.tables import render_page
 
     query = {"transaction": transaction_id, "page_size": str(limit), "page_token": after}
@@ -189,7 +198,7 @@ def actions(
 
 @dataclass(frozen=True, slots=True)
 class TransactionSelection:
-    """The transactions that an admin action applies to: either one id, or all that match `--where` filters."""
+    """The CLI arguments that select the transactions for an admin action: one id, or `--where` filters."""
 
     transaction_id: str
     where: list[str]

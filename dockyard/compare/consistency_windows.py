@@ -1,7 +1,8 @@
 """Durations for which an order held stock and was inconsistent across services, computed from stored records.
 
-Each barrier row and each order event has the start time of its transaction. All databases are on one server, so they
-share one clock. A change becomes visible at commit, so each timestamp is early by one transaction (a few milliseconds).
+Each idempotency record of a checkout step (in the `barrier` table) and each order event has the start time of its
+database transaction. All databases are on one server, so they share one clock. A change becomes visible at commit, so
+each timestamp is early by one transaction (a few milliseconds).
 """
 
 import math
@@ -18,7 +19,7 @@ CONFIRMED = "confirmed"
 
 @dataclass(frozen=True, slots=True)
 class RecordedStepOperation:
-    """An action, confirmation or compensation of a checkout step, as recorded in a participant's barrier table.
+    """A record of a checkout step's action, confirmation or compensation, from a service's idempotency table.
 
     A `rejected` operation changed nothing.
     """
@@ -32,7 +33,7 @@ class RecordedStepOperation:
 
 @dataclass(slots=True)
 class OrderHistory:
-    """The history of one order: when it was placed and decided, and the participants' operations for it.
+    """The history of one order: when it was placed and decided, and which checkout steps the services ran for it.
 
     `decision` is "confirmed", "unconfirmed" (rejected or cancelled), or "" while the order is pending.
     """
@@ -45,13 +46,13 @@ class OrderHistory:
     operations: list[RecordedStepOperation] = field(default_factory=list)
 
     def find_action(self, step: str) -> RecordedStepOperation | None:
-        """Return the successful `do` operation of a checkout step, in any execution mode, or None."""
+        """Return the record of a checkout step's successful action (immediate, reserved or prepared), or None."""
         return next(
             (item for item in self.operations if item.step == step and item.operation == DO and not item.rejected), None
         )
 
     def find_operation(self, step: str, operation: str) -> RecordedStepOperation | None:
-        """Return the first successful operation of the given kind for a checkout step, or None."""
+        """Return the first successful record of a checkout step's `operation` (do, confirm or undo), or None."""
         matches = (
             item for item in self.operations if item.step == step and item.operation == operation and not item.rejected
         )
@@ -89,7 +90,10 @@ def measure_inconsistency_ms(lifecycle: OrderHistory) -> float | None:
 
 
 def _matches_decision(lifecycle: OrderHistory, step: str) -> bool:
-    """Return whether a checkout step is in the final state that the order's decision requires."""
+    """Return whether a checkout step's final state agrees with the order's outcome.
+
+    A confirmed order needs the step completed. Any other order needs it compensated or never applied.
+    """
     action = lifecycle.find_action(step)
     if lifecycle.decision == CONFIRMED:
         return action is not None and (action.mode == IMMEDIATE or lifecycle.find_operation(step, CONFIRM) is not None)

@@ -108,7 +108,7 @@ class SourceFileOrDefinition:
 
 
 def list_source_units() -> list[SourceFileOrDefinition]:
-    """Expand `SOURCES_BY_MODES` into one entry per file or top-level definition."""
+    """List the source files and top-level definitions whose lines are counted for the coordination modes."""
     units = []
     for modes, entries in SOURCES_BY_MODES:
         for entry in entries:
@@ -118,14 +118,14 @@ def list_source_units() -> list[SourceFileOrDefinition]:
 
 
 def count_mode_lines(coordination: str, root: Path = ROOT) -> tuple[int, int]:
-    """Return the lines of code that only this coordination mode needs, and those it shares with other modes."""
+    """Count the lines of code that only one coordination mode needs, and those it shares with other modes."""
     counts = [(unit, count_lines(unit, root)) for unit in list_source_units() if coordination in unit.modes]
     own = sum(lines for unit, lines in counts if len(unit.modes) == 1)
     return own, sum(lines for _, lines in counts) - own
 
 
 def find_missing_units(root: Path = ROOT) -> list[str]:
-    """Return the files and definitions that are listed in `SOURCES_BY_MODES` but do not exist."""
+    """Return the files and definitions that are listed for the per-mode line count but no longer exist."""
     return [
         f"{unit.path}::{unit.name}".removesuffix("::") for unit in list_source_units() if not count_lines(unit, root)
     ]

@@ -100,7 +100,7 @@ async def fetch_owning_order_ids(database_urls: Mapping[str, str]) -> dict[str, 
 async def fetch_statement_summary(
     database_urls: Mapping[str, str], order_ids: Collection[str]
 ) -> CustomerStatementsSummary:
-    """Fetch and summarise the account statement entries of the given orders.
+    """Summarise the charges and refunds that the payment ledger shows for the orders in `order_ids`.
 
     Raises:
         UnavailableError: If the payment database cannot be read.
@@ -110,7 +110,7 @@ async def fetch_statement_summary(
 
 
 def summarise_statements(order_ids: Collection[str], rows: list[tuple[str, str, int]]) -> CustomerStatementsSummary:
-    """Summarise the orders' account statements from ledger rows of (order id, memo, amount in minor units)."""
+    """Summarise the charges and refunds of a set of orders from ledger rows (order id, memo, minor units)."""
     lines: dict[str, list[str]] = {order_id: [] for order_id in order_ids}
     for order_id, memo, _ in rows:
         lines[order_id].append(memo)

@@ -13,7 +13,7 @@ from libs.runtime.clock import Clock
 
 @dataclass(slots=True)
 class OrderPlacementResults(LoadResults):
-    """The finished, failed and timed-out orders of a load run.
+    """The results of a load run: the orders that finished, failed or timed out.
 
     `last_finished_at` is the monotonic time at which the most recent order finished.
     """

@@ -1,7 +1,7 @@
-"""The schedule of `dockyard compare`: every coordination mode places the same orders, in interleaved slices.
+"""The schedule of `dockyard compare`: the coordination modes take turns placing batches of the same orders.
 
-Interleaving spreads background load on the machine over all modes. Each mode runs in each position of a round equally
-often.
+One such batch is a slice. Taking turns spreads background load on the machine over all modes. Each mode runs in each
+position of a round equally often.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ ORDER_TIMEOUT_SECONDS, NAIVE_ORDER_TIMEOUT_SECONDS = 90.0, 15.0
 
 @dataclass(frozen=True, slots=True)
 class ComparisonPlan:
-    """The parameters of a comparison: coordination modes, orders per mode, random seed and concurrent clients."""
+    """The parameters of a `dockyard compare` run: coordination modes, orders per mode, random seed and clients."""
 
     modes: tuple[str, ...]
     orders: int
@@ -37,7 +37,7 @@ class ComparisonPlan:
 
     @property
     def warm_up_orders(self) -> int:
-        """The number of unmeasured orders per mode, placed first to open connections and prepare statements."""
+        """The number of unmeasured warm-up orders per coordination mode, which open connections and prepare SQL."""
         return min(WARM_UP_ORDERS, self.orders)
 
     @property
@@ -47,14 +47,17 @@ class ComparisonPlan:
 
     @property
     def rounds(self) -> int:
-        """The number of measurement rounds: a multiple of the number of modes, so that their rotation is complete."""
+        """The number of measurement rounds, in each of which every coordination mode places one batch of orders.
+
+        It is a multiple of the number of modes, so that each mode runs in each position equally often.
+        """
         cycles = max(round(self.orders / (ORDERS_PER_SLICE * len(self.modes))), 1)
         return cycles * len(self.modes)
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedLoadSlice:
-    """The number of orders that one coordination mode places in one measurement round."""
+    """One planned batch of a benchmark: the number of orders that one coordination mode places in one round."""
 
     round_number: int
     coordination: str
@@ -76,7 +79,10 @@ def parse_modes(text: str) -> tuple[str, ...]:
 
 
 def plan_slices(plan: ComparisonPlan) -> list[PlannedLoadSlice]:
-    """Return a comparison's measurement slices in running order. Each mode's slices add up to `plan.orders`."""
+    """Split a comparison of coordination modes into batches of orders, and return them in running order.
+
+    Each mode's batches add up to `plan.orders`.
+    """
     sizes = split_evenly(plan.orders, plan.rounds)
     slices = []
     for round_number, size in enumerate(sizes):
@@ -93,7 +99,7 @@ def split_evenly(total: int, parts: int) -> list[int]:
 
 
 def rotate_modes(modes: Sequence[str], round_number: int) -> list[str]:
-    """Return the order in which the coordination modes run in the given measurement round.
+    """Return the sequence in which the coordination modes are benchmarked in round `round_number`.
 
     Each round starts with a different mode, and every second cycle of rounds is reversed, so that a mode does not
     always follow the same one.
@@ -104,5 +110,5 @@ def rotate_modes(modes: Sequence[str], round_number: int) -> list[str]:
 
 
 def get_order_timeout_seconds(coordination: str) -> float:
-    """Return how long a client waits for an order in this coordination mode to finish."""
+    """Return how long a load client waits for an order to finish, which is shorter in uncoordinated (naive) mode."""
     return ORDER_TIMEOUT_SECONDS if coordination in GUARANTEED_MODES else NAIVE_ORDER_TIMEOUT_SECONDS

@@ -45,10 +45,10 @@ class ResourceUsagePerOrder:
 
 @dataclass(frozen=True, slots=True)
 class RejectedOrderBillingSummary:
-    """A summary of the customers' account statements for orders that the shipping service rejected.
+    """A summary of the charges and refunds that customers saw for orders that the shipping service rejected.
 
     Attributes:
-        statements: The number of orders for each sequence of memos, such as "charge, refund" or "nothing".
+        statements: The number of orders for each sequence of ledger memos, such as "charge, refund" or "nothing".
         unrefunded_minor_units: The total amount that was charged and not refunded.
     """
 
@@ -92,13 +92,13 @@ class LinesOfCode:
 
 @dataclass(frozen=True, slots=True)
 class CoordinationModeResult:
-    """The performance, consistency and audit results of one coordination mode.
+    """The performance, consistency and audit results of one checkout coordination mode, such as saga or TCC.
 
     Only `faults` covers the phase in which services are killed, and only `warm_up_violations` covers the warm-up.
 
     Attributes:
-        orders_per_s: Finished orders divided by the total duration of the slices. A slice lasts from its first request
-            until its last order finishes.
+        orders_per_s: Finished orders divided by the total duration of the slices. A slice is one batch of orders, and
+            lasts from its first request until its last order finishes.
         orders_per_s_by_slice: The throughput of each slice, which shows the variation.
         latency_ms: Time from the request until the client sees the final status (`Prefer: wait`).
         stock_held_ms: Time for which stock was reserved (tcc) or locked (twophase); 0 for an immediate deduction.
@@ -130,7 +130,7 @@ class CoordinationModeResult:
 
     @property
     def meets_guarantees(self) -> bool:
-        """True if every order of this coordination mode finished and the audit found no violation."""
+        """True if every benchmark order of the coordination mode finished and the audit found no violation."""
         return not (
             self.unfinished
             or self.failed

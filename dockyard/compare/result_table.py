@@ -17,7 +17,10 @@ RowSpec = tuple[str, Callable[[CoordinationModeResult], str]]
 
 
 def _format_common_statement(mode: CoordinationModeResult) -> str:
-    """Return the most common account statement among the orders that the shipping service rejected."""
+    """Return the most common sequence of ledger entries, such as "charge, refund", among rejected orders.
+
+    Only orders that the shipping service rejected are counted.
+    """
     return next(iter(mode.rejected_by_shipping.statements), "–")
 
 
@@ -80,7 +83,7 @@ def render_comparison(comparison: ComparisonResult) -> RenderableType:
 
 
 def _build_cpu_rows(modes: Sequence[CoordinationModeResult]) -> Sequence[RowSpec]:
-    """Build one table row of CPU time per process, sorted by usage in the first mode, highest first."""
+    """Build one table row of CPU time per process, sorted by usage in the first coordination mode, highest first."""
     names = dict.fromkeys(name for mode in modes for name in mode.cost_per_order.cpu_ms_by_process)
     return [(name, partial(_format_cpu, name)) for name in names]
 

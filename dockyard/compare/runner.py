@@ -1,4 +1,4 @@
-"""The runner of `dockyard compare`: it warms up, measures each mode, kills services, and audits the result."""
+"""The runner of `dockyard compare`, which benchmarks each coordination mode, kills services and audits."""
 
 import asyncio
 import os
@@ -58,7 +58,7 @@ ProgressCallback = Callable[[str], None]
 
 @dataclass(slots=True)
 class RawModeMeasurements:
-    """The raw measurements collected so far for one coordination mode."""
+    """The order outcomes, durations and resource usage collected so far while benchmarking one coordination mode."""
 
     results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
     seconds: float = 0.0
@@ -70,7 +70,7 @@ class RawModeMeasurements:
 
 
 class ComparisonRunner:
-    """One comparison of the coordination modes, run against a local platform that has no other clients."""
+    """A runner that benchmarks the checkout coordination modes on a local platform that has no other clients."""
 
     def __init__(
         self, plan: ComparisonPlan, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback
@@ -143,7 +143,10 @@ class ComparisonRunner:
         }
 
     async def _measure_slices(self) -> datetime:
-        """Warm up each coordination mode, run the measured slices, and return the time at which the first started."""
+        """Warm up each coordination mode, then run and measure all planned batches of orders.
+
+        Returns the time at which the warm-up ended and the measurement began.
+        """
         generators = {
             coordination: iter(
                 self._create_generator(coordination, {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0)
@@ -220,7 +223,7 @@ class ComparisonRunner:
     def _create_generator(
         self, coordination: str, shares: Mapping[OrderFailureScenario, float], phase: int
     ) -> OrderGenerator:
-        """Create an order generator that yields the same orders for every coordination mode, with distinct keys."""
+        """Create a generator of test orders that are the same in every coordination mode, but with distinct keys."""
         return OrderGenerator(
             self._plan.seed + phase, shares, OrderSize.ONE, f"{self._run_id}-{coordination}-{phase}", coordination
         )
@@ -236,7 +239,7 @@ class ComparisonRunner:
     async def _wait_until_quiet(self) -> None:
         """Wait, up to a timeout, until no checkout is in flight and no new order events appear.
 
-        The background work that follows a slice then counts towards its cost.
+        The background work that follows a batch of orders then counts towards the batch's cost.
         """
         connection = await connect(self._target.database_urls["order"])
         try:
@@ -306,7 +309,10 @@ class ComparisonRunner:
 
 @dataclass(frozen=True, slots=True)
 class ModeAuditSummary:
-    """The measured orders' histories for one coordination mode, and its audit violations by phase of the run."""
+    """The audit findings for one benchmarked coordination mode: its order histories and its violations.
+
+    Violations are split by phase: warm-up, measurement, and the phase in which services are killed.
+    """
 
     lifecycles: Sequence[OrderHistory]
     violations: Sequence[GuaranteeViolation]
@@ -397,7 +403,7 @@ def compute_percentiles(values: Sequence[float]) -> Percentiles:
 
 
 def compute_cost(usage: PlatformResourceUsage, divisor: float) -> ResourceUsagePerOrder:
-    """Divide total resource usage by a number of orders or seconds."""
+    """Convert total CPU, database and network usage to averages, dividing by a number of orders or seconds."""
     cpu = {name: round(seconds * 1000 / divisor, 2) for name, seconds in usage.cpu_seconds.items()}
     return ResourceUsagePerOrder(
         cpu_ms=round(sum(usage.cpu_seconds.values()) * 1000 / divisor, 2),
@@ -412,7 +418,10 @@ def compute_cost(usage: PlatformResourceUsage, divisor: float) -> ResourceUsageP
 
 
 def build_target(platform: LocalPlatform) -> BenchmarkTarget:
-    """Build the benchmark target for a local platform that started its own PostgreSQL and Redis."""
+    """Collect the addresses, database URLs and process ids needed to benchmark a local platform.
+
+    The platform must have started its own PostgreSQL and Redis.
+    """
     addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
     pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
     return BenchmarkTarget(addresses, platform.database_urls, pids, platform.admin_urls)

@@ -29,7 +29,10 @@ UNFINISHED_SAGAS_SQL = """
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Accumulate pending orders for up to `seconds`, kill the order service, and time their recovery."""
+    """Run the crash recovery drill: accumulate pending orders, kill the order service, and time their recovery.
+
+    The payment service is stopped for up to `seconds` of order placement, so that the orders stay pending.
+    """
     await env.prepare()
     env.on_progress(f"stopping {STOPPED_SERVICE} and placing up to {ORDERS_MAX:,} orders")
     await asyncio.to_thread(env.platform.stop, STOPPED_SERVICE)

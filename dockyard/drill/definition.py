@@ -1,4 +1,7 @@
-"""The definition of a drill: a hypothesis, a scenario that tests it, and a control group without the protection."""
+"""The definition of a drill, an experiment that tests a safeguard under injected failures or overload.
+
+A drill has a hypothesis, a scenario that tests it, and usually a control group that runs without the safeguard.
+"""
 
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -13,7 +16,10 @@ VIOLATIONS_METRIC = "audit violations"
 
 
 class DrillScenarioFunction(Protocol):
-    """A function that applies load and faults to a platform for about `seconds` and returns the measurements."""
+    """Protocol for a drill's scenario function, which applies load and faults and returns the measurements.
+
+    The scenario lasts about `seconds`. `protected` is False in the control run, which lacks the safeguard under test.
+    """
 
     def __call__(
         self, env: DrillEnvironment, seconds: float, *, protected: bool
@@ -49,7 +55,7 @@ class DrillDefinition:
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
     def build_options(self, *, protected: bool) -> PlatformOptions:
-        """Return the platform options for a drill's protected run or for its control group."""
+        """Return the platform startup options for a failure drill, with or without the safeguard under test."""
         if protected:
             return PlatformOptions(
                 replicas=self.replicas, environ=self.environ, disabled_safeguards=self.disabled_in_protected
@@ -57,12 +63,18 @@ class DrillDefinition:
         return PlatformOptions(disabled_safeguards=self.disabled_in_control)
 
     async def run(self, env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-        """Run the drill's scenario, wait until every order has finished, and audit the platform."""
+        """Run a failure drill's scenario, wait for its orders to finish, and audit the databases.
+
+        Returns the scenario's measurements with the number of audit violations added.
+        """
         result = await self.scenario(env, seconds, protected=protected)
         return replace(result, metrics={**result.metrics, VIOLATIONS_METRIC: await env.count_violations()})
 
     def build_report(self, protected: DrillRunResult, control: DrillRunResult | None) -> DrillReport:
-        """Check a drill's measurements against its objectives, its budgets and its control group."""
+        """Build a failure drill's pass or fail report by checking its measurements against its limits.
+
+        If there is a control run without the safeguard, the protected run must also do better than that.
+        """
         objectives = [limit.check(protected) for limit in (MetricUpperLimit(VIOLATIONS_METRIC, 0), *self.objectives)]
         if self.comparison is not None and control is not None:
             objectives.append(self.comparison.check(protected, control))

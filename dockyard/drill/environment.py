@@ -1,4 +1,4 @@
-"""The environment in which a drill runs: a dedicated platform, sample data and load generators."""
+"""The environment in which a failure drill runs: a dedicated platform, test products and load generators."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -26,7 +26,7 @@ ProgressCallback = Callable[[str], None]
 
 
 def generate_orders(key_prefix: str, customer_id: str = "") -> Iterator[GeneratedOrder]:
-    """Yield an endless stream of valid one-line orders, all from `customer_id` if it is given."""
+    """Yield an endless series of valid one-line test orders, all from `customer_id` if it is not empty."""
     for order in OrderGenerator(1, {}, OrderSize.ONE, key_prefix):
         if customer_id:
             order.body["customer_id"] = customer_id
@@ -46,7 +46,10 @@ class DrillEnvironment:
         self.full_load_p99_ms = 0.0
 
     async def prepare(self) -> float:
-        """Load the sample data, measure `full_load_p99_ms`, and return the capacity in orders per second."""
+        """Create the load test's products and carriers, and return the platform's measured capacity in orders/s.
+
+        Also stores the 99th percentile latency at that load in `full_load_p99_ms`.
+        """
         self.on_progress("loading 1,000 products and two carriers")
         await seed_platform(
             self.addresses, self.clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
@@ -77,7 +80,7 @@ class DrillEnvironment:
         return OpenLoopLoadGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)
 
     async def count_violations(self) -> int | None:
-        """Audit the platform and return the number of violations, or None if some orders do not finish in time."""
+        """Audit the databases and return the number of guarantee violations, or None if orders remain unfinished."""
         self.on_progress("auditing the databases")
         report = await audit_databases(
             self.platform.database_urls, self.clock, SETTLE_TIMEOUT_SECONDS, self.on_progress

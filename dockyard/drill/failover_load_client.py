@@ -34,7 +34,7 @@ class OrderTiming:
 
 @dataclass(slots=True)
 class FailoverLoadResults:
-    """The timings of the orders that have finished so far, and an error message for each order that failed."""
+    """The results of a load test across replicas: timings of finished orders, and errors of failed ones."""
 
     finished: list[OrderTiming] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)

@@ -45,7 +45,7 @@ class FaultProxy:
         self._forwarding.clear()
 
     async def reset(self) -> None:
-        """Abort all current connections with a TCP reset. The proxy still accepts new ones."""
+        """Abort all of the proxy's current connections with a TCP reset, without refusing new ones."""
         for writer in tuple(self._writers):
             sock: socket.socket = writer.get_extra_info("socket")
             # One side of a proxied connection may already be closed.
@@ -95,12 +95,15 @@ class FaultProxyNetwork:
             self._run(proxy.open())
 
     def get_port(self, service: str, peer: str) -> int:
-        """Return the port of the proxy through which `service` connects to `peer`."""
+        """Return the port of the fault-injecting proxy through which `service` connects to `peer`."""
         return self._proxies[service, peer].port
 
     @contextmanager
     def cut(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
-        """Reset and refuse connections to `peer` inside the `with` block, from `sources` or by default from all."""
+        """Simulate a network outage inside the `with` block by resetting and refusing connections to `peer`.
+
+        `sources` limits the fault to the connections from those services.
+        """
         with self._inject_fault(peer, sources, FaultProxy.cut):
             yield
 

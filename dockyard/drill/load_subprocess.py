@@ -1,4 +1,4 @@
-"""Load generation in a separate process, so that it does not distort the latencies measured in this one."""
+"""Load generation in a subprocess, so that it does not distort the latencies that the parent process measures."""
 
 import asyncio
 import os

@@ -32,7 +32,10 @@ UNSERVED_METRIC = "customers not served in time after the spike, %"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Apply a load spike, then continue the steady load until `seconds` after the spike's last retry."""
+    """Run the metastable failure drill: apply a load spike of retrying clients, and measure the recovery.
+
+    A steady load continues until `seconds` after the spike's last retry.
+    """
     capacity = await env.prepare()
     generator = env.create_load_generator(profile=CLIENT_PROFILE)
     env.on_progress(

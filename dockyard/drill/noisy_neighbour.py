@@ -24,7 +24,10 @@ UNSERVED_METRIC = "other customers not served, %"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Measure ordinary customers' latency for `seconds` without a noisy customer, and again with one."""
+    """Run the rate limit drill: measure ordinary customers' latency without and with one that floods the API.
+
+    Each of the two phases is measured for `seconds`.
+    """
     capacity = await env.prepare()
     bystanders = env.create_load_generator()
     quiet_samples = await bystanders.run(BYSTANDER_FACTOR * capacity, seconds)
@@ -58,7 +61,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
 
 async def send_noise(address: tuple[str, int], key_prefix: str, orders_per_s: float, seconds: float) -> float:
-    """Send one customer's orders, and return the percentage that was not served."""
+    """Flood the order API with orders from a single customer, and return the percentage not served in time."""
     generator = OpenLoopLoadGenerator(address, generate_orders(key_prefix, "noisy-customer"), SystemClock())
     samples = await generator.run(orders_per_s, seconds)
     generator.close()

@@ -54,7 +54,10 @@ class RequestOutcome(StrEnum):
 
 # Not tracked by the garbage collector: scanning thousands of samples would cause pauses that count as latency.
 class RequestSample(msgspec.Struct, frozen=True, gc=False):
-    """One customer's arrival time (seconds since the load started), latency including retries, and outcome."""
+    """A load test sample of one simulated customer: arrival time, latency including retries, and outcome.
+
+    The arrival time is in seconds since the load started.
+    """
 
     offset_seconds: float
     latency_seconds: float
@@ -65,7 +68,7 @@ class RequestSample(msgspec.Struct, frozen=True, gc=False):
         return self.outcome is RequestOutcome.FINISHED and self.latency_seconds <= SERVED_LATENCY_SECONDS_MAX
 
     def shift(self, seconds: float) -> "RequestSample":
-        """Return a copy of the sample with its arrival time moved later, to append one load phase to another."""
+        """Return a copy of a load test sample that arrives `seconds` later, to append one load phase to another."""
         return replace(self, offset_seconds=self.offset_seconds + seconds)
 
 
@@ -96,7 +99,10 @@ class OpenLoopLoadGenerator:
         self._connection_count = 0
 
     async def run(self, orders_per_s: float, seconds: float) -> Sequence[RequestSample]:
-        """Start customers at a constant rate for `seconds`, wait for all of them, and return one sample for each."""
+        """Start simulated customers that place orders at a constant rate for `seconds`, and wait for all of them.
+
+        Returns each customer's arrival time, latency and outcome.
+        """
         started_at = self._clock.monotonic()
         samples: list[RequestSample] = []
         async with asyncio.TaskGroup() as group:
@@ -146,14 +152,14 @@ class OpenLoopLoadGenerator:
 
 
 def count_outcomes(samples: Sequence[RequestSample]) -> dict[str, int]:
-    """Count the request samples by outcome, omitting outcomes that did not occur."""
+    """Count a load test's requests by outcome (finished, pending, rejected or failed), omitting zero counts."""
     return {
         outcome: count for outcome in RequestOutcome if (count := sum(sample.outcome is outcome for sample in samples))
     }
 
 
 def count_served_by_second(samples: Sequence[RequestSample]) -> tuple[int, ...]:
-    """Count the customers that were served in time, grouped by the second in which they arrived."""
+    """Count the simulated customers whose order finished in time, for each second of arrival in a load test."""
     served = [0] * _duration_seconds(samples)
     for sample in samples:
         served[int(sample.offset_seconds)] += sample.is_served
@@ -161,14 +167,14 @@ def count_served_by_second(samples: Sequence[RequestSample]) -> tuple[int, ...]:
 
 
 def unserved_percent(samples: Sequence[RequestSample]) -> float:
-    """Return the percentage of customers that were not served in time."""
+    """Return the percentage of a load test's simulated customers whose order did not finish in time."""
     return round(100 * sum(not sample.is_served for sample in samples) / len(samples), 1)
 
 
 def find_recovery_second(samples: Sequence[RequestSample]) -> int | None:
-    """Return the first second from which at least 95% of arrivals in every second are served in time.
+    """Return the second at which the platform recovered in a load test, or None if it never did.
 
-    Returns None if the platform has not recovered by the last second.
+    From that second on, at least 95% of the orders that arrive in each second finish in time.
     """
     arrivals = [0] * _duration_seconds(samples)
     for sample in samples:
@@ -182,7 +188,7 @@ def find_recovery_second(samples: Sequence[RequestSample]) -> int | None:
 
 
 def p99_ms(samples: Sequence[RequestSample], *outcomes: RequestOutcome) -> float:
-    """Return the 99th percentile latency, in milliseconds, of the samples that have one of the given outcomes."""
+    """Return the 99th percentile latency, in milliseconds, of the load test requests that ended in `outcomes`."""
     return round(1000 * quantile([sample.latency_seconds for sample in samples if sample.outcome in outcomes], 0.99), 1)
 
 

@@ -24,7 +24,10 @@ MEMORY_METRIC = "memory growth of the order service, %"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Apply a light load, the overload for `seconds`, and then a normal load."""
+    """Run the overload drill, and return goodput, latency, memory growth and recovery time.
+
+    It applies a light load, three times the platform's capacity for `seconds`, and then a normal load.
+    """
     capacity = await env.prepare()
     generator = env.create_load_generator()
     light_samples = await generator.run(LIGHT_LOAD_FACTOR * capacity, LIGHT_LOAD_SECONDS)

@@ -7,7 +7,7 @@ from dockyard.drill.report import DrillReport
 
 
 def save_chart(report: DrillReport, path: Path) -> None:
-    """Plot the customers served per second in a drill and its control group, and save the chart as a PNG file."""
+    """Plot the orders served per second in a failure drill, with and without the safeguard, as a PNG file."""
     figure = create_figure(9.0, 4.0)
     axes = figure.subplots()
     for run in report.runs:

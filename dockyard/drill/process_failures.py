@@ -62,9 +62,10 @@ class _RestartTimestamps:
 
 
 async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Kill each replica of each service except psp in turn under load, waiting for each to restart.
+    """Run the kill drill: under load, kill each service replica in turn and wait for it to restart.
 
-    Every replica is killed at least once. The cycle repeats until `seconds` have passed.
+    Every replica is killed at least once, but the simulated payment provider is not. The cycle repeats until `seconds`
+    have passed.
     """
     restarts: list[_RestartTimestamps] = []
     async with background_load(env) as client:
@@ -112,7 +113,10 @@ def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_Resta
 
 
 async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Repeatedly freeze the busiest order service replica with SIGSTOP for three lease periods, under load."""
+    """Run the freeze drill: under load, repeatedly suspend the busiest order service replica with SIGSTOP.
+
+    Each pause outlasts the replica's lease on its sagas, so that the other replicas take them over.
+    """
 
     @asynccontextmanager
     async def freeze(name: str) -> AsyncIterator[None]:
@@ -131,7 +135,10 @@ async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) 
 
 
 async def run_partition(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Cut one order service replica off from its database, while clients and other services can still reach it."""
+    """Run the partition drill: under load, repeatedly cut one order service replica off from its database.
+
+    Clients and other services can still reach the replica.
+    """
     name = [*env.platform.replicas("order")][-1]
     url = urlsplit(env.platform.database_urls["order"])
     assert url.hostname and url.port, "the order database URL must have a host and a port"
@@ -166,7 +173,10 @@ async def _run_outages(
     pick_replica: Callable[[], Awaitable[str]],
     inject_fault: Callable[[str], AbstractAsyncContextManager[None]],
 ) -> dict[str, float | None]:
-    """Disable one replica at a time for three lease periods, and measure how soon its in-flight orders finish."""
+    """Repeatedly make an order service replica unavailable, and measure how soon its in-flight orders finish.
+
+    Each outage lasts three times as long as the replica's lease on its sagas.
+    """
     takeover_seconds: list[float] = []
     outages = 0
     deadline = env.clock.monotonic() + seconds
@@ -193,7 +203,7 @@ async def _run_outages(
 
 
 async def run_failover(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Kill the PostgreSQL server under load, and kill it again after each restart until `seconds` have passed."""
+    """Run the failover drill: under load, kill PostgreSQL after each restart until `seconds` have passed."""
     kills = 0
     async with background_load(env) as client:
         deadline = env.clock.monotonic() + seconds
@@ -212,7 +222,7 @@ def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
 
 
 async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, SagaLeaseStatus]]:
-    """Fetch the name and lease status of each order service replica that reports a lease."""
+    """Fetch the name of each order service replica that holds a lease for running sagas, and the lease's state."""
     urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
     results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))
     return [(name, health.lease) for name, health in zip(urls, results, strict=True) if health and health.lease]

@@ -1,4 +1,4 @@
-"""The results of a drill: measured metrics, and the limits that they are checked against."""
+"""The results of a failure or overload drill: measured metrics, and the limits that they are checked against."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class DrillRunResult:
-    """The measurements of one drill run, either on the protected platform or on the control group.
+    """The measurements of one run of a failure drill, with the safeguard under test or without it (control).
 
     Attributes:
         metrics: Values by name. A name includes its unit. None means "never".
@@ -24,7 +24,7 @@ class DrillRunResult:
 
 @dataclass(frozen=True, slots=True)
 class MetricCheckResult:
-    """The result of checking one drill metric against its target, formatted for display."""
+    """The result of checking one metric of a failure drill against its target, formatted for display."""
 
     metric: str
     measured: str
@@ -34,7 +34,10 @@ class MetricCheckResult:
 
 @dataclass(frozen=True, slots=True)
 class DrillReport:
-    """The result of a drill. It has `passed` if it met all its objectives; budgets are for information."""
+    """The final report of a failure or overload drill: its measurements, its checks and whether it passed.
+
+    `passed` is True if all `objectives` are met. `budgets` are performance targets that are only reported.
+    """
 
     drill: str
     hypothesis: str
@@ -46,13 +49,13 @@ class DrillReport:
 
 @dataclass(frozen=True, slots=True)
 class MetricUpperLimit:
-    """The highest acceptable value of a drill metric."""
+    """An upper limit that a metric of a failure drill, such as the number of failed orders, must not exceed."""
 
     metric: str
     limit: float
 
     def check(self, run: DrillRunResult) -> MetricCheckResult:
-        """Check that the metric of a drill run does not exceed the limit. A value of None fails."""
+        """Check that a metric measured in a failure drill does not exceed its upper limit. A value of None fails."""
         value = run.metrics[self.metric]
         return MetricCheckResult(
             self.metric, format_metric(value), f"≤ {self.limit:g}", value is not None and value <= self.limit
@@ -61,13 +64,13 @@ class MetricUpperLimit:
 
 @dataclass(frozen=True, slots=True)
 class MetricLowerLimit:
-    """The lowest acceptable value of a drill metric."""
+    """A lower limit that a metric of a failure drill, such as goodput, must reach."""
 
     metric: str
     limit: float
 
     def check(self, run: DrillRunResult) -> MetricCheckResult:
-        """Check that the metric of a drill run reaches the limit. A value of None fails."""
+        """Check that a metric measured in a failure drill reaches its lower limit. A value of None fails."""
         value = run.metrics[self.metric]
         return MetricCheckResult(
             self.metric, format_metric(value), f"≥ {self.limit:g}", value is not None and value >= self.limit
@@ -76,12 +79,15 @@ class MetricLowerLimit:
 
 @dataclass(frozen=True, slots=True)
 class ControlGroupCriterion:
-    """The drill metric that must be lower on the protected platform than in the control group."""
+    """A pass criterion of a failure drill: one metric must be lower with the safeguard than without it."""
 
     metric: str
 
     def check(self, run: DrillRunResult, control: DrillRunResult) -> MetricCheckResult:
-        """Check that the metric is lower in the protected run than in the control run. None counts as infinite."""
+        """Check that a drill's metric is lower with the safeguard than in the control run without it.
+
+        A value of None counts as infinite.
+        """
         value, limit = run.metrics[self.metric], control.metrics[self.metric]
         met = value is not None and (limit is None or value < limit)
         return MetricCheckResult(self.metric, format_metric(value), f"< {format_metric(limit)} (control group)", met)

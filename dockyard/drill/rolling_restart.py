@@ -13,7 +13,7 @@ FAILED_METRIC = "failed requests"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Restart every service under load, and count the failed requests.
+    """Run the rolling restart drill: restart every service under load, and count the failed requests.
 
     The protected run starts each new process before it stops the old one. The control group stops the old one first.
     """

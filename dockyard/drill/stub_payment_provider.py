@@ -35,7 +35,7 @@ async def respond_unavailable() -> web.Response:
 
 
 async def never_respond() -> web.Response:
-    """Block the request handler until the client disconnects and the handler is cancelled."""
+    """Simulate a hung payment provider by blocking the request until the client disconnects."""
     response: asyncio.Future[web.Response] = asyncio.get_running_loop().create_future()
     return await response
 

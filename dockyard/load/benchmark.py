@@ -28,11 +28,12 @@ POSTGRES = "postgres"
 
 @dataclass(frozen=True, slots=True)
 class BenchmarkTarget:
-    """The platform that a benchmark measures: its service addresses, database URLs and process ids.
+    """The details needed to benchmark a running platform: its service addresses, database URLs and process ids.
 
     Attributes:
-        admin_urls: The metrics endpoint of each process. Empty if the full set of processes is unknown.
-        order_addresses: The host and HTTP port of each order service replica, if known.
+        admin_urls: The URL from which each process's metrics are scraped. Empty if the full set of processes is
+            unknown.
+        order_addresses: The host and HTTP port of each order service replica to spread the load over, if known.
     """
 
     addresses: ServiceAddresses
@@ -64,7 +65,7 @@ class BenchmarkMetrics:
     failed: int
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the fields as a shallow dictionary, for passing to the constructor of a subclass."""
+        """Return the benchmark metrics as a shallow dictionary, for passing to the constructor of a subclass."""
         return {item.name: getattr(self, item.name) for item in fields(self)}
 
 
@@ -88,10 +89,14 @@ class BenchmarkRunner:
         self._generators: dict[OrderSize, Iterator[GeneratedOrder]] = {}
 
     async def prepare(self) -> CommitAndStatementCounts:
-        """Load the sample data, and return the idle platform's database usage per second.
+        """Prepare a benchmark: measure the idle platform, then create 1,000 test products and two carriers.
+
+        Returns:
+            The database commits and statements per second of the idle platform, or zeros if its metrics are
+                unavailable.
 
         Raises:
-            InvalidRequestError: If the platform does not accept orders in this coordination mode.
+            InvalidRequestError: If the platform does not accept orders in the benchmark's coordination mode.
         """
         await check_coordination_allowed(*self._target.addresses["order"], self._coordination, self._clock)
         idle = await self._measure_idle()
@@ -112,7 +117,10 @@ class BenchmarkRunner:
         return sum(rates.values(), CommitAndStatementCounts())
 
     async def run_load(self, concurrency: int, lines: OrderSize, seconds: float) -> LoadResults:
-        """Place orders for `seconds` from `concurrency` closed-loop clients, spread over all order replicas."""
+        """Keep `concurrency` orders in flight for `seconds`, spread over the order service's replicas.
+
+        Returns the orders that finished and those that failed.
+        """
         results = LoadResults()
         deadline = self._clock.monotonic() + seconds
         orders = self._get_generator(lines)
@@ -164,7 +172,7 @@ class BenchmarkRunner:
         return await fetch_database_usage(self._target.admin_urls) if self._target.admin_urls else {}
 
     async def measure_commits_before_response(self) -> float | None:
-        """Count the commits between a single client's order request and its response.
+        """Return the median number of database commits between a single client's order request and its response.
 
         Returns None for an external PostgreSQL server, where other applications may commit too.
         """
@@ -176,7 +184,10 @@ class BenchmarkRunner:
         return await count_commits_before_response(host, port, orders, self._target.database_urls["order"], self._clock)
 
     async def run_baseline(self, concurrency: int, seconds: float = BASELINE_SECONDS) -> BaselineResult:
-        """Measure the baseline of four plain SQL commits per order, on the PostgreSQL that `dockyard up` started."""
+        """Benchmark a checkout reduced to four plain SQL commits, as a baseline for the platform's results.
+
+        This needs the PostgreSQL server that `dockyard up` started.
+        """
         postgres_pid = self._target.pids[POSTGRES]
         return await measure_baseline(self._target.database_urls, postgres_pid, concurrency, seconds, self._clock)
 

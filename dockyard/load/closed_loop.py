@@ -40,7 +40,7 @@ class OrderResponseBody(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class FinishedOrderResult:
-    """A generated order that reached a final status, with its total latency and number of attempts."""
+    """The load test result of one order that reached a final status, with its latency and number of attempts."""
 
     order: GeneratedOrder
     order_id: str
@@ -52,7 +52,7 @@ class FinishedOrderResult:
 
 @dataclass(slots=True)
 class LoadResults:
-    """The orders of a load run that have finished so far, and those that failed, each with its error message."""
+    """The results of a load run so far: the finished orders, and the failed ones with their error messages."""
 
     finished: list[FinishedOrderResult] = field(default_factory=list)
     failed: list[tuple[GeneratedOrder, str]] = field(default_factory=list)
@@ -102,9 +102,10 @@ async def place_over_http(
 
 
 async def check_coordination_allowed(host: str, port: int, coordination: str, clock: Clock) -> None:
-    """Check that the platform accepts orders in a coordination mode. Only naive mode can be disabled.
+    """Check that the platform accepts orders in a coordination mode before a load test starts.
 
-    The check orders an unknown product, which is rejected before any participant is called.
+    Only the uncoordinated (naive) mode can be disabled. The check orders an unknown product, which is rejected before
+    any other service is called.
 
     Raises:
         InvalidRequestError: If the mode is naive and the platform does not allow it.

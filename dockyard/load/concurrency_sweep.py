@@ -26,7 +26,7 @@ BASELINE_SECONDS = 1.0
 
 @dataclass(frozen=True, slots=True)
 class ConcurrencySweepPlan:
-    """The parameters of a concurrency sweep: coordination mode, rounds, seconds per measurement and random seed."""
+    """The parameters of a benchmark at several client counts: coordination mode, rounds, duration and seed."""
 
     coordination: str
     rounds: int
@@ -51,7 +51,7 @@ class SweepLevelResult(BenchmarkMetrics):
 
 @dataclass(frozen=True, slots=True)
 class ConcurrencySweepResult:
-    """The result of a concurrency sweep: metrics for each level, audit violations and machine details.
+    """The result of a benchmark at several client counts: metrics for each, audit violations and machine details.
 
     `databases_idle_per_s` is the database usage without load. The per-order usage includes it.
     """
@@ -73,7 +73,11 @@ class ConcurrencySweepResult:
 async def run_sweep(
     plan: ConcurrencySweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
 ) -> ConcurrencySweepResult:
-    """Benchmark a running platform at each concurrency level, then audit it.
+    """Benchmark order placement with 1, 16 and 64 concurrent clients, and return the median results of each.
+
+    Creates the test products and warms up first. Each round then measures every load level, including one with large
+    (TPC-C) orders, and a plain SQL baseline unless PostgreSQL is external. At the end, the databases are audited for
+    guarantee violations.
 
     Raises:
         InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.
@@ -109,7 +113,7 @@ async def run_sweep(
 
 
 def format_level(concurrency: int, lines: str) -> str:
-    """Format a load level as a label, such as "64 clients, tpcc lines"."""
+    """Format a benchmark's client count and order size as a label, such as "64 clients, tpcc lines"."""
     return f"{concurrency} client{'s' if concurrency > 1 else ''}{'' if lines == OrderSize.ONE else f', {lines} lines'}"
 
 

@@ -85,7 +85,10 @@ class DemoResult:
 
     @property
     def unexpected_outcomes(self) -> tuple[str, ...]:
-        """Descriptions of the orders whose final status or reason is not the one expected for their scenario."""
+        """Descriptions of the demo's orders whose final status or reason is not what their simulated failure implies.
+
+        An order with a declined card, for example, must be rejected as "card-declined".
+        """
         return tuple(
             f"{result.order_id} ({result.order.scenario}): {result.status} {result.reason}"
             for result in self.results.finished
@@ -103,7 +106,10 @@ ProgressCallback = Callable[[int, int, str], None]
 
 
 class DemoRunner:
-    """One run of the crash recovery demo against a running platform. It kills processes only on a local instance."""
+    """A runner for the crash recovery demo, which places orders while it kills services, and audits the result.
+
+    It kills processes only on a local instance.
+    """
 
     def __init__(
         self,
@@ -126,10 +132,10 @@ class DemoRunner:
         self._killed: list[tuple[str, int]] = []
 
     async def run(self) -> DemoResult:
-        """Load a catalogue, place the demo's orders while killing services, ship some of them, and run the audit.
+        """Run the crash recovery demo: create products, place orders while killing services, ship some, and audit.
 
         Raises:
-            InvalidRequestError: If the platform does not accept orders in this coordination mode.
+            InvalidRequestError: If the platform does not accept orders in the demo's coordination mode.
         """
         started_at = self._clock.monotonic()
         addresses = http_addresses(self._platform)
@@ -168,7 +174,7 @@ class DemoRunner:
                     group.create_task(self._kill_services(self._platform))
 
     async def _ship_orders(self) -> int:
-        """Ship the first confirmed orders and return how many now have the status "shipped"."""
+        """Ship the demo's first 20 confirmed orders, and return how many reached the status "shipped"."""
         order_ids = [result.order_id for result in self._results.finished if result.status == "confirmed"][
             :SHIPPED_ORDERS_MAX
         ]

@@ -1,4 +1,4 @@
-"""Commits and statements per order, read from the services' metrics."""
+"""Measurement of database commits and SQL statements per order, from the services' metrics and PostgreSQL."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

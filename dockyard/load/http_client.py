@@ -122,7 +122,7 @@ class HttpConnection:
 
 
 def encode_post(host: str, path: str, body: bytes, *, key: str, wait_seconds: int = 0, traced: bool = False) -> bytes:
-    """Encode a POST request with an idempotency key and an optional `Prefer: wait`.
+    """Encode an HTTP POST request as raw bytes, with an idempotency key and an optional `Prefer: wait` header.
 
     Unless `traced`, the request carries an unsampled trace context, so that a benchmark does not measure tracing.
     """

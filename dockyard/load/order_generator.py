@@ -27,14 +27,14 @@ SOLD_OUT_SKU = "SKU-SOLD-OUT"
 
 
 class OrderSize(StrEnum):
-    """The number of lines in a generated order: one, or 5 to 15 as in TPC-C."""
+    """Enum of the sizes of a generated test order: one line, or 5 to 15 lines as in the TPC-C benchmark."""
 
     ONE = "one"
     TPCC = "tpcc"
 
 
 class CoordinationMode(StrEnum):
-    """The protocol that coordinates an order's checkout across the services.
+    """Enum of the ways to coordinate a checkout across services: two kinds of saga, TCC, two-phase commit or none.
 
     `NAIVE` has no log and no compensation, and is expected to fail.
     """
@@ -47,7 +47,10 @@ class CoordinationMode(StrEnum):
 
 
 class OrderFailureScenario(StrEnum):
-    """The failure that is built into a generated order, which determines the order's expected outcome."""
+    """Enum of the failures that a generated test order can trigger, such as a declined card or a sold-out item.
+
+    The failure determines the order's expected outcome.
+    """
 
     NONE = "none"
     UNKNOWN_ITEM = "unknown-item"
@@ -67,7 +70,7 @@ CARD_TOKENS: Mapping[OrderFailureScenario, str] = {
 
 @dataclass(frozen=True, slots=True)
 class GeneratedOrder:
-    """A generated order request: its idempotency key, failure scenario and JSON body."""
+    """An order request generated for a load test: its idempotency key, the failure it triggers, and its JSON body."""
 
     key: str
     scenario: OrderFailureScenario
@@ -75,7 +78,7 @@ class GeneratedOrder:
 
     @property
     def timeout_seconds(self) -> float:
-        """The time for which a client waits for this order to finish, which is shorter in naive mode."""
+        """The time that a load client waits for the order to finish, which is shorter in uncoordinated (naive) mode."""
         return (
             NAIVE_ORDER_TIMEOUT_SECONDS
             if self.body["coordination"] == CoordinationMode.NAIVE
@@ -132,7 +135,10 @@ def nurand(random: Random, a: int, c: int, low: int, high: int) -> int:
 
 
 class OrderGenerator:
-    """An endless, reproducible stream of random orders. `shares` gives the probability of each failure scenario."""
+    """An endless, reproducible generator of random orders for load tests.
+
+    `shares` gives the probability of each simulated failure, such as a declined card.
+    """
 
     def __init__(
         self,

@@ -18,7 +18,7 @@ LATENCY_MS_MIN = 1.0
 
 
 def save_chart(sweep: ConcurrencySweepResult, path: Path) -> None:
-    """Plot the result of a concurrency sweep and save the chart as a PNG file."""
+    """Plot a benchmark's throughput, latency, CPU and database usage at each client count, as a PNG file."""
     figure = create_figure(11.0, 7.5)
     ((throughput, latency), (cpu_usage, databases)) = figure.subplots(2, 2)
     levels = sweep.levels

@@ -1,4 +1,4 @@
-"""The terminal output of `dockyard bench`: tables for a single run and for a concurrency sweep."""
+"""The terminal output of `dockyard bench`: tables for a single run and for a sweep over several client counts."""
 
 from collections.abc import Mapping, Sequence
 
@@ -13,7 +13,7 @@ from dockyard.tables import ResponsiveTable
 
 
 def render_result(result: BenchmarkResult | ConcurrencySweepResult) -> RenderableType:
-    """Render a benchmark result as a table, with one column per load level for a concurrency sweep."""
+    """Render a benchmark result as a table, with one column per client count if several were measured."""
     return Group(*_render_sweep(result)) if isinstance(result, ConcurrencySweepResult) else _render_single_run(result)
 
 

@@ -1,4 +1,4 @@
-"""Sample data for load tests: a product catalogue with stock, and carriers for the served shipping zones."""
+"""Test data for benchmarks, drills and the demo: 1,000 products with stock, and two shipping carriers."""
 
 import asyncio
 from collections.abc import Mapping, Sequence

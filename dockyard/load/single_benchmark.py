@@ -52,7 +52,10 @@ class BenchmarkResult(BenchmarkMetrics):
 async def run_benchmark(
     plan: BenchmarkPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
 ) -> BenchmarkResult:
-    """Warm up a running platform, benchmark it at one concurrency level, and audit it.
+    """Benchmark order placement on a running platform with a fixed number of concurrent clients.
+
+    Creates the test products and warms up first. Afterwards, measures the plain SQL baseline if the plan requests it,
+    and audits the databases for guarantee violations.
 
     Raises:
         InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.

@@ -63,7 +63,7 @@ class BaselineResult:
 async def measure_baseline(
     database_urls: Mapping[str, str], postgres_pid: int, concurrency: int, seconds: float, clock: Clock
 ) -> BaselineResult:
-    """Measure the plain SQL baseline of the checkout, in a temporary schema in each service's database.
+    """Benchmark a checkout reduced to plain SQL statements, in a temporary schema in each service's database.
 
     CPU time covers this process and the PostgreSQL server with the process id `postgres_pid`.
     """
@@ -86,7 +86,7 @@ async def measure_baseline(
 
 
 def summarise_latencies(latencies: Sequence[float], seconds: float, cpu_seconds: float) -> BaselineResult:
-    """Compute throughput, median latency and CPU per order. All arguments are in seconds."""
+    """Compute a benchmark's throughput, median latency and CPU per order from measurements in seconds."""
     orders = len(latencies)
     return BaselineResult(
         round(orders / seconds, 1), round(median(latencies) * 1000, 2), round(cpu_seconds * 1000 / orders, 3)

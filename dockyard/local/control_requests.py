@@ -1,4 +1,4 @@
-"""Stop and restart requests for a running supervisor, passed through a file.
+"""Stop and restart requests for the local platform's process supervisor, passed through a file.
 
 The sender writes the file and then sends SIGUSR1, which makes the supervisor read it.
 """
@@ -13,13 +13,13 @@ from dockyard.local.state import write_private
 
 @dataclass(frozen=True, slots=True)
 class StopOrRestartRequest:
-    """Request for the supervisor to stop or restart one service process.
+    """Request for the local platform's process supervisor to stop or restart one service process.
 
     Attributes:
         serial: Sequence number per process. The request is complete when the process's state has this number.
-        wanted: True to start the process again after stopping it.
+        should_run: True to start the process again after stopping it.
         environ: Extra environment variables. None keeps the current ones.
-        once: Extra environment variables for the next start only.
+        environ_once: Extra environment variables for the next start only.
         rolling: True to keep the old process running until its replacement is ready.
     """
 
@@ -31,7 +31,7 @@ class StopOrRestartRequest:
 
 
 def load(home: PlatformHomeDirectory) -> dict[str, StopOrRestartRequest]:
-    """Return the latest stop or restart request for each service process."""
+    """Read the latest stop or restart request for each service process from the supervisor's request file."""
     try:
         return msgspec.json.decode(home.requests.read_bytes(), type=dict[str, StopOrRestartRequest])
     except FileNotFoundError:

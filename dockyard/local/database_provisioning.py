@@ -82,7 +82,7 @@ async def can_connect(url: str, hint: str = DEFAULT_HINT, admin_url: str = "") -
 
 
 async def _provision_missing(admin_url: str, missing: Sequence[DatabaseSpec], hint: str) -> dict[str, str]:
-    """Create the given roles and databases, and return the database URLs by service."""
+    """Create the PostgreSQL roles and databases listed in `missing`, and return the database URLs by service."""
     async with admin_connection(admin_url, hint) as connection:
         if connection.get_server_version().major * 10_000 < VERSION_MIN:
             raise HostEnvironmentError(f"{_describe_server(admin_url)} is too old: use PostgreSQL 14 or newer")

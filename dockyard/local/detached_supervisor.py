@@ -1,8 +1,8 @@
-"""Launcher and entry point for running the supervisor in the background, in its own session.
+"""Launcher and entry point for running the local platform's process supervisor in the background.
 
-The supervisor runs as `python -m dockyard.local.detached_supervisor HOME`. It reads its arguments from the first line
-of standard input, and reports startup progress as JSON lines on standard output. With `stop_with_parent`, it shuts
-down when standard input closes, which happens even if the parent is killed.
+The supervisor runs in its own session as `python -m dockyard.local.detached_supervisor HOME`. It reads its arguments
+from the first line of standard input, and reports startup progress as JSON lines on standard output. With
+`stop_with_parent`, it shuts down when standard input closes, which happens even if the parent is killed.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from dockyard.local.platform_home import PlatformHomeDirectory
 
 @dataclass(frozen=True, slots=True)
 class SupervisorArgs:
-    """Startup arguments that a background supervisor reads from its standard input."""
+    """Startup arguments that the platform's background process supervisor reads from its standard input."""
 
     options: PlatformOptions
     stop_with_parent: bool
@@ -30,7 +30,7 @@ class SupervisorArgs:
 
 @dataclass(frozen=True, slots=True)
 class StartupStatusMessage:
-    """Message from a starting supervisor to its launcher: either progress or the outcome of the startup."""
+    """Message from the starting process supervisor to its launcher: progress, or the outcome of the startup."""
 
     progress: str = ""
     # "up", "already-up" or "problem". Empty in progress messages.
@@ -41,7 +41,7 @@ class StartupStatusMessage:
 def launch_supervisor(
     home: PlatformHomeDirectory, args: SupervisorArgs, report: Callable[[str], None]
 ) -> "tuple[bool, subprocess.Popen[bytes]]":
-    """Start a supervisor in the background and wait for its startup to finish.
+    """Start the local platform's process supervisor in the background, and wait for its startup to finish.
 
     With `stop_with_parent`, keep a reference to the returned process. The supervisor shuts down when its standard input
     closes.
@@ -103,7 +103,10 @@ def _read_startup_status(process: "subprocess.Popen[bytes]", report: Callable[[s
 
 
 class _StartupStatusWriter:
-    """Writer of startup status lines to standard output. Stops when startup finishes or the pipe closes."""
+    """Writer that reports the process supervisor's startup status to its launcher, as JSON lines on stdout.
+
+    It stops writing when the startup finishes or the pipe closes.
+    """
 
     def __init__(self) -> None:
         self._is_open = True

@@ -1,6 +1,6 @@
 """Summary of a service's health, parsed from its Prometheus metrics.
 
-It covers lag, parked items, circuit breakers and the saga lease.
+It covers lag, items that wait for an operator, circuit breakers, and the lease under which a replica runs sagas.
 """
 
 from collections.abc import Mapping
@@ -93,5 +93,8 @@ def parse_health(metrics: str) -> ServiceHealthMetrics:
 
 
 def _to_lease(token: float, remaining_seconds: float, *counts: float) -> SagaLeaseStatus | None:
-    """Build a lease status from metric values. Return None if the token is 0, which means no lease."""
+    """Build the status of a replica's saga lease from its metrics, or return None if the fencing token is 0.
+
+    A token of 0 means that the replica holds no lease.
+    """
     return SagaLeaseStatus(int(token), round(remaining_seconds, 2), *map(int, counts)) if token else None

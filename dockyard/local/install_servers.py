@@ -38,7 +38,7 @@ def find_missing(programs: Sequence[str], search_path: str) -> list[str]:
 
 
 def install_from_conda(program: str, destination: Path, search_path: str) -> None:
-    """Install a server from conda-forge, using micromamba, mamba or conda from `search_path`.
+    """Install PostgreSQL, Redis or etcd from conda-forge, using micromamba, mamba or conda from `search_path`.
 
     Raises:
         HostEnvironmentError: If conda is missing or the installation fails.
@@ -86,7 +86,10 @@ def _report_errors() -> Iterator[None]:
 
 
 def main(wheels: Path, programs: Sequence[str], search_path: str) -> int:
-    """Install the missing servers. Return exit code 3 if PostgreSQL or Redis is still missing, otherwise 0."""
+    """Install the missing server programs from conda-forge, falling back to wheels, and return an exit code.
+
+    The code is 3 if PostgreSQL or Redis is still missing, and otherwise 0.
+    """
     for program in find_missing(programs, search_path):
         # Remove any outdated or incomplete installation.
         shutil.rmtree(SERVERS_DIR / program, ignore_errors=True)

@@ -13,12 +13,13 @@ from libs.topology import SERVICES
 
 
 async def migrate_all(urls: Mapping[str, str], report: Callable[[str], None], home: Path | None = None) -> None:
-    """Upgrade the services' databases to the newest schema.
+    """Run the pending schema migrations on each service database in `urls`, starting with the order service's.
 
     Args:
-        urls: Database URLs by service.
-        report: Receives a progress message if a schema was changed.
-        home: The instance's data directory, if it contains the databases.
+        urls: The URLs of the databases to migrate, by service name.
+        report: Called with a progress message that names the migrated services, if there are any.
+        home: The data directory to name in the error message if its databases are too old to migrate. None if the
+            databases are stored elsewhere.
 
     Raises:
         HostEnvironmentError: If a database cannot be migrated.

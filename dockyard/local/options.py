@@ -81,9 +81,9 @@ def _tls_environ(directory: str) -> Mapping[str, Mapping[str, str]]:
 
 
 def with_naive_allowed(options: PlatformOptions) -> PlatformOptions:
-    """Return a copy of the options in which the order service accepts the naive coordination mode.
+    """Return a copy of the platform's startup options in which the order service accepts "naive" orders.
 
-    That mode calls the participants in sequence, without a saga.
+    A naive checkout calls the other services in sequence, with no saga log and no compensation.
     """
     order = {**options.environ.get("order", {}), **NAIVE_SETTINGS}
     return replace(options, environ={**options.environ, "order": order})

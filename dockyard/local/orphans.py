@@ -1,4 +1,4 @@
-"""Cleanup of processes left running by a crashed supervisor.
+"""Cleanup of the service and server processes that a crashed process supervisor left running.
 
 Processes are identified by their recorded pid and start time, never by name.
 """
@@ -17,13 +17,13 @@ KILL_TIMEOUT_SECONDS = 5.0
 
 
 def find(state: RecordedPlatformState) -> Mapping[str, ProcessIdentity]:
-    """Return the processes recorded in the state file that are still alive, by name."""
+    """Return the processes in the local platform's state file that are still alive, by name."""
     recorded = {name: entry.process for name, entry in state.running.items()}
     return {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
 
 
 def terminate(state: RecordedPlatformState, clock: Clock) -> None:
-    """Terminate all processes recorded in the state file, and wait for them to exit."""
+    """Terminate all processes in the local platform's state file, and wait for them to exit."""
     remaining = find(state)
     for name, process in remaining.items():
         send_signal(process, signal.SIGINT if name == "postgres" else signal.SIGKILL)

@@ -19,7 +19,7 @@ class OsUser:
     gid: int
 
     def can_enter(self, directory: Path) -> bool:
-        """Return whether this user has search permission on a directory, ignoring its parent directories."""
+        """Return whether the Unix user has search permission on a directory, ignoring its parent directories."""
         info = directory.stat()
         if info.st_uid == self.uid:
             return bool(info.st_mode & stat.S_IXUSR)

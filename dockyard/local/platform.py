@@ -1,4 +1,4 @@
-"""Python API to start, inspect and stop a local instance, and to kill or restart its processes.
+"""Python API to start, inspect and stop the platform on this machine, and to kill or restart its processes.
 
 Example:
     platform = LocalPlatform.open(home)
@@ -45,7 +45,7 @@ ROLLING_RESTART_TIMEOUT_SECONDS = READY_TIMEOUT_SECONDS + 25.0
 
 
 def _ignore(_: str) -> None:
-    """Discard a progress message."""
+    """Discard a progress message. This is the default callback when the caller wants no progress output."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +59,10 @@ class ServiceAddress:
 
 
 class LocalPlatform:
-    """Handle for controlling the local instance that is stored in a data directory.
+    """Handle for starting, stopping and inspecting the platform (services, PostgreSQL, Redis) on this machine.
 
-    All information comes from the state file, so any process can use it, not only the one that started the instance.
+    All information comes from the state file in the data directory, so any process can use the handle, not only the one
+    that started the platform.
     """
 
     def __init__(self, home: PlatformHomeDirectory, clock: Clock) -> None:
@@ -71,7 +72,10 @@ class LocalPlatform:
 
     @classmethod
     def open(cls, home: Path | None = None, clock: Clock | None = None) -> "LocalPlatform":
-        """Return a handle for the instance in `home` or the default data directory. It need not exist yet."""
+        """Return a handle for the local platform in the data directory `home`, or in the default directory.
+
+        Nothing is started, and the directory need not exist yet.
+        """
         return cls(PlatformHomeDirectory((home or default_home()).absolute()), clock or SystemClock())
 
     @property
@@ -80,7 +84,7 @@ class LocalPlatform:
 
     @property
     def state(self) -> RecordedPlatformState:
-        """The instance's current state, read from the state file on every access.
+        """The local platform's current ports, secrets and processes, read from its state file on every access.
 
         Raises:
             HostEnvironmentError: If the state file cannot be read.
@@ -88,7 +92,7 @@ class LocalPlatform:
         return state.load(self._home)
 
     def is_up(self) -> bool:
-        """Return whether the instance's supervisor is alive. The services may still be starting."""
+        """Return whether the local platform's process supervisor is alive. The services may still be starting."""
         supervisor = self.state.supervisor
         return supervisor is not None and is_alive(supervisor)
 
@@ -99,16 +103,16 @@ class LocalPlatform:
         stop_with_parent: bool = False,
         report: Callable[[str], None] = _ignore,
     ) -> bool:
-        """Start the instance in the background and wait until it is ready.
+        """Start the local platform's servers and services in the background, and wait until they are ready.
 
-        With `stop_with_parent`, the instance shuts down when this object is dropped or this process exits, even if it
+        With `stop_with_parent`, the platform shuts down when this object is dropped or this process exits, even if it
         is killed.
 
         Returns:
-            False if the instance was already running.
+            False if the platform was already running.
 
         Raises:
-            HostEnvironmentError: If the instance cannot be started.
+            HostEnvironmentError: If the platform cannot be started.
         """
         options = options or options_from_environ(os.environ)
         started, process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
@@ -121,7 +125,7 @@ class LocalPlatform:
         return started
 
     def _attach(self, options: PlatformOptions) -> None:
-        """Wait until an already running instance is ready, and check that it matches the requested options."""
+        """Wait until an already running local platform is ready, and check its ports and replicas against `options`."""
         self._wait(
             lambda: self.state.phase == "up" or not self.is_up(), READY_TIMEOUT_SECONDS, "the platform is not ready"
         )
@@ -161,7 +165,7 @@ class LocalPlatform:
         return signalled or bool(leftovers)
 
     def _reap_supervisor(self) -> None:
-        """Wait for the supervisor process to exit, if this object started it."""
+        """Wait for the process supervisor to exit, if it was started through this platform handle."""
         if self._supervisor is not None:
             if self._supervisor.stdin is not None:
                 self._supervisor.stdin.close()
@@ -172,7 +176,7 @@ class LocalPlatform:
 
     @property
     def services(self) -> Mapping[str, ServiceSpec]:
-        """All services by name, with this instance's ports, including services that are not running."""
+        """All services of the local platform by name, with their ports, including those that are not running."""
         return services_at_offset(self.state.persistent.port_offset)
 
     @property
@@ -234,7 +238,7 @@ class LocalPlatform:
         return current
 
     def pid(self, name: str) -> int:
-        """Return the pid of a service or managed server.
+        """Return the pid of a local service, or of a server such as PostgreSQL that the supervisor started.
 
         Raises:
             NotFoundError: If the process is not running.
@@ -250,7 +254,9 @@ class LocalPlatform:
     # Fault injection and restarts.
 
     def kill(self, name: str, signum: signal.Signals = signal.SIGKILL) -> int:
-        """Send a signal to a service or managed server, and return its pid.
+        """Send a signal, SIGKILL by default, to a local service or server process, and return its pid.
+
+        The supervisor restarts the process if it exits.
 
         Raises:
             NotFoundError: If the process is not running.

@@ -30,7 +30,7 @@ class PortReservations:
         self._sockets: dict[int, socket.socket] = {}
 
     def try_reserve(self, port: int) -> bool:
-        """Reserve a port. Return False if it is in use or already reserved, even by this object."""
+        """Reserve a TCP port for this process and its children. Return False if it is in use or already reserved."""
         if not _is_unused(port):
             return False
         udp_socket = socket.socket(type=socket.SOCK_DGRAM)

@@ -135,7 +135,7 @@ class RestartingProcessMonitor:
         await self._was_ready.wait()
 
     async def run(self) -> None:
-        """Start the process and restart it whenever it exits, until this coroutine is cancelled.
+        """Start the monitored child process and restart it whenever it exits, until this coroutine is cancelled.
 
         Cancellation leaves the process running. Call `stop` to terminate it.
 
@@ -155,7 +155,7 @@ class RestartingProcessMonitor:
                 self._stopped.set()
 
     async def _run_once(self) -> None:
-        """Start the process once, wait for it to exit, and then wait out the restart delay, if any."""
+        """Start the monitored child process once, wait for it to exit, and then wait out any restart delay."""
         started_at = self._clock.monotonic()
         try:
             process = self._process = self._spec.spawn()
@@ -174,7 +174,7 @@ class RestartingProcessMonitor:
             self._set_phase("stopped", process=None, last_exit=exit_reason)
 
     async def _back_off(self, exit_reason: str, started_at: float, code: int | None = None) -> None:
-        """Record that the process exited, and sleep for the backoff delay before its restart.
+        """Record that the monitored child process exited, and sleep for the backoff delay before its restart.
 
         Raises:
             HostEnvironmentError: If the process has never been ready and must not be retried.
@@ -194,7 +194,7 @@ class RestartingProcessMonitor:
         await self._clock.sleep(delay)
 
     async def _wait_for_exit(self, process: Process) -> tuple[int, str]:
-        """Run liveness checks until the process exits, and return its exit code and a readable reason."""
+        """Run liveness checks until the child process exits, and return its exit code and a readable reason."""
         async with asyncio.TaskGroup() as group:
             liveness_task = group.create_task(self._watch_liveness())
             # A rolling restart can replace the process during the wait.
@@ -206,7 +206,7 @@ class RestartingProcessMonitor:
         return code, f"hung, {_describe_exit(code)}" if hung else _describe_exit(code)
 
     async def _watch_liveness(self) -> None:
-        """Probe the process in a loop, mark it ready or unresponsive, and stop it after the liveness timeout."""
+        """Probe the child process in a loop, mark it ready or unresponsive, and stop it if it stays unresponsive."""
         responded_at, responsive = self._clock.monotonic(), True
         while True:
             interval = self._spec.check_interval_seconds
@@ -274,7 +274,7 @@ class RestartingProcessMonitor:
             )
 
     async def stop(self) -> None:
-        """Stop the process without restarting it, gracefully if possible, and wait for it to exit."""
+        """Stop the monitored child process without restarting it, gracefully if possible, and wait for its exit."""
         self._should_run.clear()
         process = self._process
         if process is not None:
@@ -305,7 +305,10 @@ class RestartingProcessMonitor:
         await self._watcher.wait(process)
 
     async def apply_request(self, serial: int, *, should_run: bool) -> None:
-        """Stop the process, mark the control request `serial` as applied, and restart it if `should_run`."""
+        """Carry out a stop or restart request: stop the child process, and start it again if `should_run`.
+
+        The request's sequence number, `serial`, is recorded so that the sender can see that it was applied.
+        """
         await self.stop()
         # Let `run` finish its current iteration, including any backoff delay, before the next start.
         await self._stopped.wait()
@@ -315,10 +318,10 @@ class RestartingProcessMonitor:
             self._should_run.set()
 
     async def rolling_restart(self, serial: int) -> None:
-        """Start a replacement process, and drain the old one once the replacement is ready.
+        """Restart a child process without downtime: start a replacement, and drain the old one once that is ready.
 
-        If the replacement does not become ready, the old process keeps running. In both cases, the control request
-        `serial` is marked as applied.
+        If the replacement does not become ready, the old process keeps running. In both cases, the request's sequence
+        number, `serial`, is recorded so that the sender can see that it was applied.
         """
         current = self._process
         if current is None or self.state.phase != "ready":

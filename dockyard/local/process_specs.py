@@ -49,9 +49,10 @@ TRACES_STOP_TIMEOUT_SECONDS = 3.0
 def assign_ports_and_passwords(
     persistent: PersistentPortsAndSecrets, reservations: PortReservations
 ) -> PersistentPortsAndSecrets:
-    """Return a copy of the state with passwords and reserved ports for PostgreSQL, Redis and tracing.
+    """Return a copy of the platform's saved settings with passwords and reserved ports for its servers.
 
-    Existing values are reused, except for ports that are no longer free.
+    The servers are PostgreSQL, Redis and the trace receiver. Existing values are reused, except for ports that are no
+    longer free.
     """
     return replace(
         persistent,
@@ -67,7 +68,7 @@ def assign_ports_and_passwords(
 def postgres_config(
     home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets, processes: int
 ) -> postgres.PostgresConfig:
-    """Build the PostgreSQL configuration, with enough connections for the given number of service processes."""
+    """Build the local PostgreSQL configuration, with enough connections for `processes` service processes."""
     connections = max(int(postgres.SETTINGS["max_connections"]), processes * CONNECTIONS_PER_PROCESS)
     return postgres.PostgresConfig(
         data=home.postgres,
@@ -88,7 +89,9 @@ def redis_config(home: PlatformHomeDirectory, persistent: PersistentPortsAndSecr
 def postgres_spec(
     home: PlatformHomeDirectory, config: postgres.PostgresConfig, report: Callable[[str], None]
 ) -> SupervisedProcessSpec:
-    """Return the process spec for PostgreSQL, and initialise its data directory if necessary.
+    """Return the supervisor's instructions for starting, probing and stopping PostgreSQL.
+
+    Initialises the PostgreSQL data directory first if it does not exist.
 
     Raises:
         HostEnvironmentError: If PostgreSQL is not installed or its data directory cannot be created.
@@ -123,7 +126,11 @@ def postgres_spec(
 
 
 def redis_spec(config: redis.RedisConfig) -> SupervisedProcessSpec:
-    """Return the process spec for Redis, or raise `HostEnvironmentError` if Redis is not installed."""
+    """Return the supervisor's instructions for starting, probing and stopping Redis.
+
+    Raises:
+        HostEnvironmentError: If Redis is not installed.
+    """
     program = redis.find_redis(os.environ.get("PATH", ""))
 
     async def is_responsive() -> bool:
@@ -148,7 +155,7 @@ def traces_endpoint(persistent: PersistentPortsAndSecrets) -> str:
 
 
 def traces_spec(home: PlatformHomeDirectory, port: int) -> SupervisedProcessSpec:
-    """Return the process spec for the local OTLP receiver, which stores the services' spans."""
+    """Return the supervisor's instructions for starting, probing and stopping the local OTLP trace receiver."""
 
     def spawn() -> Process:
         return start_child(
@@ -187,11 +194,11 @@ def service_spec(
     processes: int = 1,
     disabled_safeguards: str = "",
 ) -> SupervisedProcessSpec:
-    """Return the process spec for one replica of a service.
+    """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
 
-    `environ` is called at every start. `processes` is the number of service processes that start concurrently, and
-    scales the readiness timeout because they share the CPU. `disabled_safeguards` is passed to
-    `dockyard.run_without_safeguards`.
+    `environ` is called at every start to get the environment variables. `processes` is the number of service processes
+    that start concurrently, and scales the readiness timeout because they share the CPU. `disabled_safeguards` names
+    the safeguards to switch off; see `dockyard.run_without_safeguards`.
     """
     module = (
         ["dockyard.run_without_safeguards", service.name, disabled_safeguards]
@@ -274,7 +281,7 @@ async def _probe(port: int, request: bytes, *, read_all: bool = False) -> bytes:
 
 
 def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReservations) -> None:
-    """Reserve all ports of the given services, or raise `HostEnvironmentError` if any is in use."""
+    """Reserve every TCP port that `services` listen on, or raise `HostEnvironmentError` if any is in use."""
     taken = [
         f"{port} ({use})"
         for service in services.values()

@@ -25,7 +25,7 @@ def services_at_offset(offset: int) -> Mapping[str, ServiceSpec]:
 
 
 def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
-    """Return the names of all replicas of the given services, such as `order`, `order-2` and `order-3`."""
+    """Return the process name of each replica of `services`, such as `order`, `order-2` and `order-3`."""
     return [
         f"{name}-{number}" if number > 1 else name
         for name in services
@@ -40,7 +40,7 @@ def service_name(process: str) -> str:
 def assign_replica_ports(
     names: Sequence[str], previous: Mapping[str, Sequence[int]], choose: Callable[[int], int]
 ) -> dict[str, list[int]]:
-    """Assign four ports to each replica except the first one of each service.
+    """Assign HTTP, gRPC and admin ports to each additional replica. A service's first replica keeps the defaults.
 
     `choose` receives the port of the previous run, or 0 if there is none, and returns the port to use.
     """
@@ -61,7 +61,7 @@ def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, adm
 
 
 def find_free_offset(start: int) -> int:
-    """Return the first port offset from `start` at which all service ports are free.
+    """Return the first offset from `start` that, added to the services' default ports, gives only free ports.
 
     Raises:
         HostEnvironmentError: If there is no such offset.

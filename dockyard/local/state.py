@@ -35,7 +35,10 @@ class PersistentPortsAndSecrets:
     card_keys: dict[str, str] = field(default_factory=dict, repr=False)
 
     def at_offset(self, offset: int) -> "PersistentPortsAndSecrets":
-        """Return the state for a port offset. If the offset has changed, the servers' ports are unassigned."""
+        """Return the platform's saved ports and secrets, adjusted to the offset that is added to all its ports.
+
+        If the offset has changed, the ports of PostgreSQL, Redis and the trace receiver are reset to unassigned.
+        """
         if offset == self.port_offset:
             return self
         return replace(self, port_offset=offset, postgres_port=0, redis_port=0, traces_port=0)
@@ -79,12 +82,12 @@ class RecordedPlatformState:
         return replace(self, running=self.running | {name: process})
 
     def stopped(self) -> "RecordedPlatformState":
-        """Return a copy of the instance's state with the phase "down" and no processes."""
+        """Return a copy of the local platform's recorded state that marks it as "down", with no processes."""
         return replace(self, phase="down", supervisor=None, running={})
 
 
 def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
-    """Read the instance's state file, or return the initial state if the file does not exist.
+    """Read the local platform's state file (ports, secrets and processes), or return defaults if it is missing.
 
     Raises:
         HostEnvironmentError: If the file is unreadable or corrupt.
@@ -111,7 +114,7 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
 
 
 def save(home: PlatformHomeDirectory, state: RecordedPlatformState) -> None:
-    """Write the instance's state file atomically, with fsync because it holds the database passwords.
+    """Write the local platform's state file atomically, with fsync because it holds the database passwords.
 
     Raises:
         HostEnvironmentError: If the write fails. The previous file stays intact.

@@ -179,7 +179,7 @@ def _process_status(
 
 
 def _phase(recorded: RecordedProcessState, process: ProcessIdentity | None, *, unreachable: bool) -> str:
-    """Return a process's current phase, preferring live observations to the possibly stale state file."""
+    """Return a process's status, such as "ready" or "exited", checking the recorded one against the live process."""
     if recorded.phase not in ("ready", "unresponsive"):
         return recorded.phase
     if process is None:

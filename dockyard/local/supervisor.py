@@ -70,7 +70,7 @@ class AlreadyRunningError(Exception):
 
 
 class Supervisor:
-    """Supervisor for one run of a local instance, from startup to shutdown.
+    """Process supervisor that starts the local platform's servers and services, restarts them, and stops them.
 
     `report` receives short progress messages for the user.
     """
@@ -95,7 +95,7 @@ class Supervisor:
         self._stopping = False
 
     async def run(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
-        """Start the instance, call `on_ready`, and supervise the processes until `stop` shuts them down.
+        """Start the local platform, call `on_ready`, and supervise its processes until `stop` shuts them down.
 
         Raises:
             AlreadyRunningError: If another supervisor has locked the data directory.
@@ -117,7 +117,7 @@ class Supervisor:
                 log.info("platform is down")
 
     def stop(self) -> None:
-        """Begin a graceful shutdown of the instance. A second call kills the services immediately."""
+        """Begin a graceful shutdown of the local platform. A second call kills the services immediately."""
         if self._stopping:
             for name in self._monitors.keys() - SERVERS:
                 self._monitors[name].kill()
@@ -127,7 +127,7 @@ class Supervisor:
             self._main.cancel()
 
     async def _run_until_stopped(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
-        """Start and monitor all processes until `stop` is called, then return and leave them running."""
+        """Start and monitor the platform's processes until `stop` is called. The caller then has to stop them."""
         self._main = asyncio.current_task()
         assert self._main is not None
         try:
@@ -280,7 +280,10 @@ class Supervisor:
             self._on_progress(message)
 
     def _update_state(self, new_state: RecordedPlatformState) -> None:
-        """Update the in-memory state and write the state file. A failed write is retried in the background."""
+        """Replace the supervisor's record of the platform's state, and write it to the state file.
+
+        A failed write is retried in the background.
+        """
         self._state = new_state
         try:
             state.save(self._home, new_state)

@@ -14,7 +14,7 @@ AttributeValue = str | int | float | bool
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A finished span. Ids are hexadecimal, and times are nanoseconds since 1970.
+    """A finished OpenTelemetry trace span. Ids are hexadecimal, and times are nanoseconds since 1970.
 
     `links` maps span ids to their trace ids. `events` holds the events' names in order. `failure` describes the error
     of a failed span, and is empty otherwise.

@@ -48,7 +48,7 @@ class SpanStore:
             )
 
     def search(self, *needles: bytes) -> Iterator[ExportTraceServiceRequest]:
-        """Yield every stored OTLP export request that contains any of the given byte strings."""
+        """Yield every stored OTLP trace export request whose raw bytes contain any of `needles`, such as an id."""
         for path in (self._newer, self._older):
             try:
                 content = path.read_bytes()

@@ -59,13 +59,13 @@ def _matches_order(value: object, order_id: str) -> bool:
 
 
 def load_trace(store: SpanStore, trace_id: str) -> TraceTree:
-    """Return the stored spans of a trace. An unknown trace has no rows."""
+    """Load the stored spans of a trace and return them as a tree, which is empty if the trace is unknown."""
     spans = (span for request in store.search(bytes.fromhex(trace_id)) for span in decode_spans(request))
     return build_tree(trace_id, [span for span in spans if span.trace_id == trace_id])
 
 
 def build_tree(trace_id: str, spans: Sequence[Span]) -> TraceTree:
-    """Arrange spans as a tree. A span that was exported twice appears once."""
+    """Arrange a trace's spans as a tree, in depth-first order. A span that was exported twice appears once."""
     by_id = {span.span_id: span for span in spans}
     children: Mapping[str, list[Span]] = defaultdict(list)
     for span in by_id.values():

@@ -70,7 +70,7 @@ class WaterfallChart:
 
 
 def _wrap_row(line: Text, width: int) -> Iterator[Text]:
-    """Wrap a waterfall row to the terminal width, and indent its continuation lines."""
+    """Wrap one row of a trace's waterfall chart to the terminal width, and indent its continuation lines."""
     if line.cell_len <= width:
         yield line
         return

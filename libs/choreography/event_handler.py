@@ -139,7 +139,7 @@ class ChoreographyHandler(Generic[C, R]):
         return partial(self._after_commit, rejections)
 
     def _after_commit(self, rejections: Sequence[tuple[RuleMatch, RejectedError]]) -> None:
-        """Record rejections on their spans and wake the outbox relay.
+        """Record a committed batch's rejected commands on their tracing spans, and wake the outbox relay.
 
         Rejections are recorded only after the commit, because a retried transaction may have a different outcome.
         """

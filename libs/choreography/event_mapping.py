@@ -118,7 +118,10 @@ def build_event(name: str, cause: Any, at: datetime, **fields: Any) -> Message |
 
 
 def get_checkout(event: Any) -> events_pb2.Checkout:
-    """Return the order's checkout data from an `OrderPlaced` event or from a later forward event."""
+    """Return the checkout data (customer, lines, total, card and address) that a choreography event carries.
+
+    The event must be `OrderPlaced`, or a later event with a `checkout` field.
+    """
     if not isinstance(event, events_pb2.OrderPlaced):
         checkout: events_pb2.Checkout = event.checkout
         return checkout

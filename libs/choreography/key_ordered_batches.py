@@ -1,4 +1,4 @@
-"""Splitting of message deliveries into batches that preserve the order of each subject (ordering key)."""
+"""Splitting of delivered messages into batches that keep messages with the same ordering key in order."""
 
 from collections.abc import Sequence
 
@@ -6,9 +6,9 @@ from libs.messaging.event_envelopes import DeliveredEvent
 
 
 def split_by_key(deliveries: Sequence[DeliveredEvent]) -> list[list[DeliveredEvent]]:
-    """Split deliveries into consecutive batches that each contain at most one message per subject.
+    """Split delivered messages into consecutive batches with at most one message per ordering key (subject).
 
-    Processing the batches in sequence preserves each subject's order.
+    Processing the batches in sequence keeps the messages of each key in order.
     """
     batches: list[list[DeliveredEvent]] = []
     counts: dict[str, int] = {}

@@ -81,7 +81,7 @@ def validate_rules(
 
 
 def render_diagram(rule_sets: Sequence[ServiceRules], initial_events: Sequence[str]) -> str:
-    """Render choreography rules as a Mermaid flowchart: effects are nodes, and events are arrows.
+    """Render choreography rules as a Mermaid flowchart: the services' actions are nodes, and events are arrows.
 
     Rejection events are drawn as dashed arrows.
     """
@@ -102,7 +102,7 @@ def render_diagram(rule_sets: Sequence[ServiceRules], initial_events: Sequence[s
 
 
 def _distinct_rules(rule_set: ServiceRules) -> list[ChoreographyRule]:
-    """Return one choreography rule for each distinct effect of a service."""
+    """Return one choreography rule for each distinct action of a service, to draw as the nodes of a diagram."""
     return list({rule.effect: rule for rule in reversed(rule_set.rules)}.values())[::-1]
 
 

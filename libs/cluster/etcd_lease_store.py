@@ -58,7 +58,11 @@ class EtcdLeaseStore:
         return token
 
     async def renew(self, token: int) -> Sequence[Member]:
-        """Extend the etcd lease and return all live members, ordered by fencing token."""
+        """Extend a replica's etcd lease and return all live replicas, ordered by fencing token.
+
+        Raises:
+            UnavailableError: With the code `lease-lost`, if the lease has expired or was released.
+        """
         keepalive = await self._post("lease/keepalive", {"ID": self._lease_ids.get(token, "0")})
         if int(keepalive.get("result", {}).get("TTL", 0)) <= 0:
             raise lease_lost_error(token)

@@ -1,4 +1,4 @@
-"""The holder's view of a time-limited lease (Gray and Cheriton, "Leases", SOSP 1989).
+"""A replica's local record of its time-limited lease (Gray and Cheriton, "Leases", SOSP 1989).
 
 The holder measures the TTL on its monotonic clock from when it sent the request. The store measures it from when it
 received the request, which is later. The holder therefore stops before another replica can take over, and no two clocks
@@ -29,7 +29,7 @@ class Lease:
     requested_at: float
 
     def is_held(self, now: float) -> bool:
-        """Return whether the lease is still valid at the given monotonic time."""
+        """Return whether a replica's lease is still valid at `now`, in seconds on the monotonic clock."""
         return self.remaining_seconds(now) > 0
 
     def remaining_seconds(self, now: float) -> float:

@@ -24,7 +24,7 @@ class Member:
 
 
 class LeaseStore(Protocol):
-    """A store that grants time-limited leases to replicas and issues their fencing tokens.
+    """The interface of a store that grants time-limited leases to replicas and issues their fencing tokens.
 
     Tokens are unique and strictly increasing. A lease that is not renewed in time, by the store's clock, expires
     permanently.

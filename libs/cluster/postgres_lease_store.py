@@ -62,7 +62,11 @@ class PostgresLeaseStore:
             return int(await connection.scalar(ACQUIRE, {"process": process, "seconds": self.ttl_seconds}))
 
     async def renew(self, token: int) -> Sequence[Member]:
-        """Extend the lease row's expiry and return all live members, ordered by fencing token."""
+        """Extend a replica's lease in PostgreSQL and return all live replicas, ordered by fencing token.
+
+        Raises:
+            UnavailableError: With the code `lease-lost`, if the lease has expired or was released.
+        """
         async with self._database.read() as connection:
             rows = await connection.execute(RENEW, {"token": token, "seconds": self.ttl_seconds})
         if not rows:
@@ -70,6 +74,6 @@ class PostgresLeaseStore:
         return [Member(*row) for row in rows]
 
     async def release(self, token: int) -> None:
-        """End a lease by deleting its row."""
+        """End a replica's lease at once by deleting its row from PostgreSQL."""
         async with self._database.read() as connection:
             await connection.execute(RELEASE, {"token": token})

@@ -112,7 +112,7 @@ class _ReloadingSslContext(ssl.SSLContext):
 
 @cache
 def get_certificate_store(directory: str) -> CertificateStore | None:
-    """Return the process-wide certificate store for a directory, or None if `directory` is empty.
+    """Return the process-wide store of the mTLS certificates in a directory, or None if the path is "" (no TLS).
 
     Raises:
         StartupError: If the certificates are missing or invalid.

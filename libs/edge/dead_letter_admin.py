@@ -1,4 +1,4 @@
-"""The admin interface for inspecting, retrying and skipping a service's dead letters.
+"""The admin interface for inspecting, retrying and skipping a service's dead letters (failed broker messages).
 
 A deferred message has been consumed but not yet applied. A dead letter is a deferred message that is no longer retried
 automatically and needs an operator. See docs/patterns.md.
@@ -19,7 +19,7 @@ ID_DIGITS_MAX = 18
 
 @dataclass(frozen=True, slots=True)
 class DeferredMessage:
-    """A message that a consumer has received but not yet applied.
+    """A broker message that a consumer has received but not yet applied, as listed for operators.
 
     Attributes:
         subject: The ordering key. Messages with the same subject are applied in order.
@@ -60,7 +60,7 @@ class DeadLetterAuditEntry:
 
 @dataclass(frozen=True, slots=True)
 class OperatorAuditInfo:
-    """The operator's name, justification and evidence that are recorded with an action on a dead letter.
+    """The operator's name, justification and evidence for the audit log when a dead letter is retried or skipped.
 
     The evidence shows that skipping the message loses nothing. A retry needs none.
 
@@ -83,7 +83,7 @@ class DeadLetterAdmin(Protocol):
     """The operations with which an operator lists, retries and skips a service's dead letters."""
 
     async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
-        """Return a page of deferred and dead-lettered messages, oldest first.
+        """Return a page of the broker messages that await a retry or are dead-lettered, oldest first.
 
         Args:
             state: The state to filter by, or "" for both.
@@ -110,7 +110,7 @@ class DeadLetterAdmin(Protocol):
         ...
 
     async def list_actions(self, limit: int, before: str) -> Sequence[DeadLetterAuditEntry]:
-        """Return a page of the operators' actions on dead letters, newest first.
+        """Return a page of the audit log of operators' retries and skips of dead letters, newest first.
 
         `before` is the id of the last action of the previous page, or "" for the first page.
         """
@@ -118,12 +118,12 @@ class DeadLetterAdmin(Protocol):
 
 
 def is_numeric_id(text: str) -> bool:
-    """Return whether a string has the form of a message id or action id: at most 18 ASCII digits."""
+    """Return whether a string has the form of a dead letter id or audit entry id: at most 18 ASCII digits."""
     return text.isascii() and text.isdecimal() and len(text) <= ID_DIGITS_MAX
 
 
 def validate_state(state: str) -> str:
-    """Validate a filter on message state and return it unchanged.
+    """Validate the `state` filter of a request to list unapplied broker messages, and return it unchanged.
 
     Raises:
         InvalidRequestError: If the filter is not "dead-lettered", "deferred" or empty.

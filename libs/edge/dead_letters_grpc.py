@@ -24,7 +24,7 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
     async def ListMessages(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.ListMessagesRequest, context: Context
     ) -> messages_pb2.ListMessagesResponse:
-        """Return a page of deferred and dead-lettered messages, oldest first."""
+        """Return a page of the broker messages that await a retry or are dead-lettered, oldest first."""
         limit = resolve_page_size(request.page_size)
         items = await self._admin.list_messages(
             validate_state(request.state),
@@ -40,14 +40,14 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
     async def RetryMessage(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.RetryMessageRequest, context: Context
     ) -> messages_pb2.RetryMessageResponse:
-        """Schedule a dead letter for another attempt."""
+        """Schedule a dead letter for another attempt, and return the audit log entry for the operator's request."""
         action = await self._admin.retry(request.message_id, OperatorAuditInfo(request.operator, request.justification))
         return to_message(messages_pb2.RetryMessageResponse, action=action)
 
     async def SkipMessage(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.SkipMessageRequest, context: Context
     ) -> messages_pb2.SkipMessageResponse:
-        """Discard a dead letter without applying it."""
+        """Discard a dead letter without applying it, and return the audit log entry for the operator's request."""
         action = await self._admin.skip(
             request.message_id, OperatorAuditInfo(request.operator, request.justification, request.evidence)
         )
@@ -56,7 +56,7 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
     async def ListMessageActions(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.ListMessageActionsRequest, context: Context
     ) -> messages_pb2.ListMessageActionsResponse:
-        """Return a page of the operators' actions on dead letters, newest first."""
+        """Return a page of the audit log of operators' retries and skips of dead letters, newest first."""
         limit = resolve_page_size(request.page_size)
         items = await self._admin.list_actions(
             limit, decode_page_token(request.page_token, "message-actions", is_key=is_numeric_id)

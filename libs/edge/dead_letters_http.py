@@ -100,7 +100,7 @@ class DeadLetterAuditEntryOut(ResponseBody):
 
 
 class DeferredMessagePageOut(ResponseBody):
-    """A response body with a page of deferred and dead-lettered messages.
+    """A response body with a page of the broker messages that await a retry or are dead-lettered.
 
     `next_page_token` is empty on the last page.
     """
@@ -129,7 +129,7 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
         page_size: PageSize = PAGE_SIZE,
         page_token: PageToken = "",
     ) -> DeferredMessagePageOut:
-        """List the messages that the service has received but not yet applied, oldest first."""
+        """List the broker messages that the service has received but not yet applied, oldest first."""
         items = await admin.list_messages(
             validate_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_numeric_id)
         )

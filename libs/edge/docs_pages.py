@@ -105,7 +105,7 @@ def docs_router(service: str, description: str, links: IndexPageLinks) -> APIRou
 
 
 def prefers_json(accept: str) -> bool:
-    """Return whether an `AcceptHeader` header ranks JSON above HTML (RFC 9110 §12.5.1). Wildcards are ignored."""
+    """Return whether an HTTP `Accept` header ranks JSON above HTML (RFC 9110 §12.5.1). Wildcards are ignored."""
     weights = dict(_parse_media_range(media_range) for media_range in accept.lower().split(","))
     return weights.get("application/json", 0.0) > weights.get("text/html", 0.0)
 

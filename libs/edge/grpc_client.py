@@ -71,7 +71,7 @@ async def call_unary(method: Callable[..., Awaitable[R]], request: Any, timeout_
 
 @cache
 def _find_method_name(request: Descriptor) -> str:
-    """Return the full name of the gRPC method that takes this request type. Stubs do not expose method names."""
+    """Return the full name of the gRPC method that takes a request type, for span names. Stubs do not expose it."""
     methods = (method for service in request.file.services_by_name.values() for method in service.methods)
     return next(
         (f"{method.containing_service.full_name}/{method.name}" for method in methods if method.input_type is request),

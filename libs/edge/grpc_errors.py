@@ -163,7 +163,7 @@ def _parse_details(error: grpc.aio.AioRpcError) -> Sequence[any_pb2.Any]:
 
 
 def _unpack_first(details: Sequence[any_pb2.Any], message: M) -> M | None:
-    """Unpack the first status detail of the given message's type into it and return it, or None if there is none."""
+    """Unpack the first gRPC error detail of the same type as `message` into it and return it, or else None."""
     for detail in details:
         with suppress(DecodeError):
             if detail.Unpack(message):

@@ -129,18 +129,18 @@ class _MultiplexedStream:
         return now < self._expires_at and not self._is_closing
 
     def close(self) -> None:
-        """Stop accepting commands, and close the stream once the pending results have arrived."""
+        """Stop accepting commands on the gRPC stream, and close it once the pending results have arrived."""
         self._is_closing = True
         self._wakeup.set()
         self._cancel_if_abandoned()
 
     def _cancel_if_abandoned(self) -> None:
-        """Cancel a closing stream if only abandoned commands remain, to free one of the server's stream slots."""
+        """Cancel a closing gRPC stream if no caller awaits its unanswered commands, to free a server stream slot."""
         if self._is_closing and self._has_abandoned_requests and not self._pending:
             self._call.cancel()
 
     def send(self, commands: Sequence[Any], batch: _PendingBatchResults) -> int:
-        """Queue a batch of commands for writing to the stream, and return the first one's sequence number."""
+        """Queue a batch of commands for writing to the gRPC stream, and return the first one's sequence number."""
         first = self._next_sequence
         self._next_sequence += len(commands)
         self._pending.update((first + index, (batch, index)) for index in range(len(commands)))
@@ -149,7 +149,7 @@ class _MultiplexedStream:
         return first
 
     def abandon(self, sequences: range, batch: _PendingBatchResults) -> None:
-        """Stop waiting for a batch's outstanding results, except those that the server reported as pending."""
+        """Stop waiting for a command batch's missing results, except those that the server said it will send later."""
         if batch.remaining:
             for index, sequence in enumerate(sequences):
                 if index not in batch.late_results:

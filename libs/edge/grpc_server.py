@@ -179,7 +179,7 @@ def _build_request_context(
 
 
 async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
-    """Abort a gRPC call with the rich status for an error.
+    """Abort a gRPC call with the status code and `google.rpc.Status` details that describe an exception.
 
     An unexpected error is logged, and the client receives only INTERNAL and the trace id.
     """
@@ -194,7 +194,7 @@ async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
 
 
 def _with_pushback(status: Any, seconds: float | None) -> grpc.Status:
-    """Add the retry delay to a status as a pushback trailer, because gRPC's built-in retries ignore `RetryInfo`."""
+    """Add a retry delay to a gRPC status as a pushback trailer, because gRPC's own retries ignore `RetryInfo`."""
     pushback = ((RETRY_PUSHBACK_KEY, str(ceil_ms(seconds))),) if seconds else ()
     updated: grpc.Status = status._replace(trailing_metadata=(*status.trailing_metadata, *pushback))
     return updated

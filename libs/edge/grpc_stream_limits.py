@@ -60,7 +60,7 @@ class ClosableGrpcRequestIterator:
         return self._is_closed
 
     def close(self) -> None:
-        """Stop iterating over the stream's requests, and interrupt a read in progress."""
+        """Stop iterating over a gRPC stream's incoming requests, and interrupt a read in progress."""
         self._is_closed = True
         if self._reader is not None:
             self._reader.cancel()
@@ -82,7 +82,7 @@ class GrpcStreamLimiter:
         self._is_closed = False
 
     def close(self) -> None:
-        """Cancel the server-streaming calls and stop reading from client streams, for shutdown.
+        """Cancel a gRPC server's server-streaming calls and stop reading from its client streams, for shutdown.
 
         A client stream, including one that opens later, ends once the server has responded to the requests already
         read.
@@ -96,7 +96,7 @@ class GrpcStreamLimiter:
     def wrap_handler(
         self, method: str, handler: "grpc.RpcMethodHandler[Any, Any]", deserializer: Callable[[bytes], Any]
     ) -> "grpc.RpcMethodHandler[Any, Any]":
-        """Wrap a streaming gRPC handler to enforce the stream limit and send errors as rich statuses.
+        """Wrap a streaming gRPC handler to limit the open streams per connection and send errors with their details.
 
         A call over the limit fails with RESOURCE_EXHAUSTED. `deserializer` replaces the handler's request deserializer.
         """

@@ -92,7 +92,7 @@ def create_app(
 def create_admin_app(
     service: str, readiness_checks: Sequence[ReadinessCheck] = (), routers: Iterable[APIRouter] = ()
 ) -> FastAPI:
-    """Create a service's admin FastAPI application, which serves the given routers, health checks and `/metrics`.
+    """Create a service's admin FastAPI application, which serves operator routes, health checks and `/metrics`.
 
     Admin requests have critical priority by default, so their outgoing calls bypass circuit breakers and bulkheads.
     They can still fail under overload, for example if all database connections are busy.
@@ -220,9 +220,9 @@ class _ContextAndMetricsMiddleware:
 
 
 def _build_request_context(scope: Scope, priority: Priority, now: float) -> RequestContext:
-    """Build an HTTP request's context from its `Priority` and `Prefer: wait` headers.
+    """Build an HTTP request's context (priority and deadline) from its `Priority` and `Prefer: wait` headers.
 
-    The client can lower the given priority but not raise it. Only GET and HEAD requests get a deadline.
+    The client can lower the default `priority` but not raise it. Only GET and HEAD requests get a deadline.
     """
     extensions = scope.get("extensions")
     default: RequestContext = (

@@ -19,7 +19,7 @@ NOT_SENT_ERRORS = (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, a
 
 
 class HttpClientConnectionPool:
-    """Keep-alive connections that are all replaced as soon as one of them breaks or times out.
+    """A pool of outgoing keep-alive HTTP connections that are all replaced as soon as one breaks or times out.
 
     After a failover, or when a firewall has dropped idle connections, the others are stale too. Finding that out one
     by one would use up the retries and open the circuit breaker. Requests in flight finish on their old connections.
@@ -41,10 +41,10 @@ class HttpClientConnectionPool:
     async def send(
         self, request: httpx.Request, bytes_max: int, is_streamed: Callable[[httpx.Response], bool]
     ) -> httpx.Response:
-        """Send a request and receive its response, all within the request's read timeout.
+        """Send an HTTP request on a pooled connection and receive its response, all within the read timeout.
 
         Args:
-            request: The request.
+            request: The request to send. Its read timeout limits the whole exchange.
             bytes_max: The limit for the response body.
             is_streamed: Given the status and headers, returns whether the body is left for the caller to read.
 
@@ -74,7 +74,7 @@ class HttpClientConnectionPool:
                 raise InDoubtError(f"the response from {self._peer} was lost or timed out") from error
 
     async def aclose(self) -> None:
-        """Close all connections of the pool, including those in use."""
+        """Close all HTTP connections of the pool, including those in use."""
         for transport in {self._current, *self._in_flight}:
             await transport.aclose()
 

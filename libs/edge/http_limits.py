@@ -59,7 +59,7 @@ def _check_headers(scope: Scope) -> Response | None:
 
 
 def _rejection(scope: Scope, status: int, code: str, detail: str) -> Response:
-    """Build a problem response that closes the connection, so that the rest of the request is never read."""
+    """Build an HTTP error response that closes the connection, so that the rest of the request is never read."""
     return problem_response(status, code, detail, scope, headers={"Connection": "close"})
 
 

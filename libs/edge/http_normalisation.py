@@ -22,7 +22,7 @@ class RequestNormalisationMiddleware:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Apply the conventions for HEAD, repeated headers and trailing slashes to one request."""
+        """Serve a HEAD request as GET, combine repeated headers, and return 404 for a path that ends in a slash."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
@@ -47,7 +47,7 @@ class RequestNormalisationMiddleware:
 
 
 def _combine_repeated_headers(scope: Scope) -> None:
-    """Join the distinct values of a repeated header with commas (RFC 9110 §5.3)."""
+    """Merge repeated `Prefer` and `Idempotency-Key` request headers into one line each (RFC 9110 §5.3)."""
     for combined in _COMBINED_HEADERS:
         values = [value for name, value in scope["headers"] if name == combined]
         if len(values) > 1:

@@ -23,7 +23,7 @@ STARTUP_POLL_INTERVAL_SECONDS = 0.002
 
 @dataclass(frozen=True, slots=True)
 class HttpServerOptions:
-    """Options of one HTTP server.
+    """The timeout, proxy, CORS and TLS options of one uvicorn HTTP server.
 
     Attributes:
         drain_seconds: How long a stopping server waits for requests in flight.
@@ -70,7 +70,7 @@ class HttpServer:
                 signal.signal(number, handler)
 
     async def wait_until_started(self) -> None:
-        """Wait until the server accepts requests.
+        """Wait until the HTTP server has started and accepts requests.
 
         Raises:
             StartupError: If the application's lifespan failed.
@@ -81,7 +81,7 @@ class HttpServer:
             await asyncio.sleep(STARTUP_POLL_INTERVAL_SECONDS)
 
     def disable_keep_alive(self) -> None:
-        """Close each connection after its next response, so that clients reconnect to another process."""
+        """Close each HTTP connection after its next response, so that clients reconnect to another process."""
         self._keep_alive.enabled = False
 
     async def stop(self) -> None:

@@ -35,7 +35,7 @@ class ResponseBody(BaseModel):
 
     @classmethod
     def from_objects(cls, objects: Iterable[object]) -> list[Self]:
-        """Build one instance of this response body class from the attributes of each given object."""
+        """Convert objects to a list of response bodies, reading each field from the attribute of the same name."""
         return [cls.model_validate(item) for item in objects]
 
 

@@ -43,27 +43,27 @@ class OpenApiOperation:
 
     @property
     def has_body(self) -> bool:
-        """True if the operation takes a request body."""
+        """True if the OpenAPI operation takes a request body."""
         return "requestBody" in self.document
 
     @property
     def has_input(self) -> bool:
-        """True if the operation takes a request body or parameters."""
+        """True if the OpenAPI operation takes a request body or parameters."""
         return self.has_body or bool(self.document.get("parameters"))
 
     @property
     def is_write(self) -> bool:
-        """True if the operation's HTTP method is not GET."""
+        """True if the OpenAPI operation may change state, which is assumed for any HTTP method but GET."""
         return self.method != "get"
 
     @property
     def has_path_parameter(self) -> bool:
-        """True if the operation's path contains a parameter."""
+        """True if the OpenAPI operation's URL path contains a parameter, such as `{sku}`."""
         return "{" in self.path
 
     @property
     def has_dependencies(self) -> bool:
-        """True if the operation may use the database or another service."""
+        """True if the API endpoint may use the database or another service, and so can return 429 or 503."""
         return self.path not in _PATHS_WITHOUT_DEPENDENCIES
 
 
@@ -101,7 +101,7 @@ def document_responses(
 
 
 def problem_response_spec(status: int) -> dict[str, Any]:
-    """Return the OpenAPI response object that describes a problem details error with the given status."""
+    """Return the OpenAPI response object that documents one HTTP error status with its problem details body."""
     spec: dict[str, Any] = {
         "description": TITLES[status],
         "content": {PROBLEM_MEDIA_TYPE: {"schema": {"$ref": f"{_SCHEMAS}{Problem.__name__}"}}},
@@ -141,7 +141,7 @@ def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
 
 
 def _copy_examples(parameters: Iterable[dict[str, Any]]) -> None:
-    """Copy each schema's first example to its parameter, which is where Swagger UI looks for an initial value."""
+    """Copy each OpenAPI parameter's first example out of its schema, so that Swagger UI prefills the value."""
     for parameter in parameters:
         if examples := parameter["schema"].get("examples"):
             parameter["example"] = examples[0]

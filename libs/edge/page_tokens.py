@@ -27,7 +27,7 @@ def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = P
 
 
 def encode_page_token(key: str, *scope: str) -> str:
-    """Encode a pagination key as an opaque page token. An empty key, for the last page, gives an empty token.
+    """Encode a page's last key as an opaque token for the next page. An empty key (no next page) gives "".
 
     `scope` names the list and its filters. The token is valid only with the same scope. It is not signed.
     """

@@ -118,7 +118,7 @@ def problem_response(
     errors: Sequence[FieldProblem] = (),
     headers: Mapping[str, str] | None = None,
 ) -> Response:
-    """Build a problem details response to the request with the given ASGI scope."""
+    """Build an HTTP error response with a problem details body (RFC 9457) that includes the path and trace id."""
     body = {
         "type": f"{scope.get('root_path', '')}/problems/{code}",
         "title": TITLES.get(status, "Error"),

@@ -45,7 +45,7 @@ class ProblemType:
 
     @property
     def all_advice(self) -> tuple[ErrorHandlingAdvice, ...]:
-        """The client advice for this error code, followed by the alternative advice if there is any."""
+        """The advice for a client that receives an API error code: the usual advice, then any alternative."""
         return (self.advice,) if self.alternative is None else (self.advice, self.alternative)
 
 

@@ -94,7 +94,7 @@ ServiceFactory = Callable[[S], AbstractAsyncContextManager[ServiceComponents]]
 
 @dataclass(frozen=True, slots=True)
 class ServiceDefinition(Generic[S]):
-    """The description of a service that `main` needs to run it or migrate its database.
+    """A service's name, settings class, migrations and component factory, used to run or migrate the service.
 
     Attributes:
         name: The service's name, as in `python -m services NAME`.
@@ -265,7 +265,7 @@ async def _delay_shutdown(
 
 
 async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
-    """Hand shared ports over to the next process without resetting connections that are not yet accepted."""
+    """Hand the listening ports over to the replacement process without resetting connections not yet accepted."""
     grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
     for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
         hand_over_port(port)
@@ -293,7 +293,7 @@ async def _start_grpc_servers(
 async def _drain(
     components: ServiceComponents, tasks: Collection["asyncio.Task[None]"], timeout_seconds: float
 ) -> None:
-    """Wait for the cancelled background tasks, then run the service's drain hooks, all within the timeout.
+    """Wait at shutdown for the cancelled background tasks, then run the hooks that flush work, within a timeout.
 
     The tasks go first, so that the hooks also flush what the tasks write while they stop.
     """

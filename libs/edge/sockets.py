@@ -64,7 +64,7 @@ def disable_defer_accept(listener: socket.socket) -> None:
 
 
 def hand_over_port(port: int) -> None:
-    """Send new connections on a shared port to the process that began to listen after this one.
+    """Send new connections on a port shared by `SO_REUSEPORT` to the replacement process, during a restart.
 
     Closing a listener resets the connections in its accept queue, so the queue must stop filling first. If no other
     process listens, connections keep coming here. Only Linux supports this; elsewhere it does nothing.

@@ -1,4 +1,4 @@
-"""JSON serialization of stored events, with upcasters that migrate old event schemas on read."""
+"""JSON serialization of event-sourced events, converting payloads of older schemas on read (upcasting)."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
@@ -35,7 +35,7 @@ class EventCodec(Generic[E]):
         return self._names[type(event)], self._encoder.encode(event)
 
     def decode(self, name: str, data: bytes | str) -> E:
-        """Deserialize a stored event from its type name and JSON payload, applying any upcasters first.
+        """Deserialize a stored event from its type name and JSON payload, first upgrading an older payload schema.
 
         Raises:
             KeyError: If the type name is not registered.

@@ -71,7 +71,7 @@ class Projector:
         )
 
     def wake(self) -> None:
-        """Notify the projector that new events have been committed."""
+        """Wake the background task that updates the read model, because new events have been committed."""
         self._wakeup.set()
 
     async def run(self) -> None:
@@ -104,10 +104,10 @@ class Projector:
     async def step(self) -> bool:
         """Apply the next batch of events to the read model, and return whether this replica read any.
 
-        A replica that is not the leader and has no waiting request only loads the checkpoint, if another replica has
-        advanced it. Either way, the lag is reported and requests that wait for a position are notified.
+        A replica that is not the leader and has no waiting request only loads the read model's position, if another
+        replica has advanced it. Either way, the lag is reported and requests that wait for a position are notified.
 
-        An error caused by one event quarantines its stream. All other errors propagate.
+        An error caused by one event sets that event's stream aside for a later retry. All other errors propagate.
         """
         started_at = self._clock.monotonic()
         state = await self._load_state_if_advanced()
@@ -126,7 +126,7 @@ class Projector:
         return self._is_leader() or self._waiter_count > 0
 
     async def _load_state_if_advanced(self) -> tuple[EventPage, QuarantineStats] | None:
-        """Return the projection's state if another replica has advanced it, or None if this one must apply events.
+        """Return the read model's progress if another replica has advanced it, or None if this replica must do so.
 
         A newly started replica always applies events, because its code may handle events that the others could not.
         """
@@ -159,7 +159,7 @@ class Projector:
         return True
 
     async def _wait(self, linger: bool) -> None:
-        """Sleep until the projector should poll again, first letting events accumulate if `linger` is set.
+        """Sleep until the read model should be updated again, first letting events accumulate if `linger` is set.
 
         A request that starts to wait for a position ends the sleep immediately.
         """

@@ -18,7 +18,7 @@ class LagTracker:
         self._blocked_since: float | None = None
 
     def record(self, started_at: float, page: EventPage) -> None:
-        """Update the projection's lag from a page of events whose read began at `started_at`."""
+        """Update the measured lag of a read model from a batch of stored events whose read began at `started_at`."""
         if page.reached >= self._target_position:
             self._caught_up_at = self._target_seen_at
             self._target_position, self._target_seen_at = page.newest, started_at
@@ -31,9 +31,9 @@ class LagTracker:
         self._watermark = page.settled
 
     def lag_seconds(self, now: float) -> float:
-        """Return the seconds since the latest time as of which the projection has applied all events."""
+        """Return how many seconds the read model is behind: the age of the latest moment that it fully reflects."""
         return now - self._caught_up_at
 
     def blocked_seconds(self, now: float) -> float:
-        """Return the seconds for which one uncommitted writer has held back the read watermark, or 0."""
+        """Return the seconds for which one uncommitted event-writing transaction has stalled the read model, or 0."""
         return 0.0 if self._blocked_since is None else now - self._blocked_since

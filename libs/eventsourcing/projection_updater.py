@@ -1,4 +1,4 @@
-"""Transactional updates of a CQRS read model and its checkpoint, with quarantine for poison events.
+"""Transactional updates of a CQRS read model and its event position, setting aside streams whose events fail.
 
 The read model and its position in the event store are committed together. An event that cannot be applied blocks only
 its own stream, which is quarantined. Quarantined streams are retried with exponential backoff, and whenever a replica
@@ -114,9 +114,9 @@ class QuarantineStats:
 
 
 class ProjectionUpdater:
-    """An updater that applies batches of stored events to one read model and advances its checkpoint.
+    """An updater that applies batches of stored events to one read model and saves the position it has reached.
 
-    A failure delays one stream or the whole projection, but no event is ever skipped.
+    A failure delays one event stream or the whole read model, but no event is ever skipped.
     """
 
     def __init__(self, database: Database, name: str, apply: ProjectionHandler) -> None:
@@ -126,7 +126,7 @@ class ProjectionUpdater:
         self._is_first_run = True
 
     async def load_state(self) -> tuple[EventPage, QuarantineStats]:
-        """Return the projection's checkpoint and quarantine statistics without applying any events.
+        """Return the read model's event position and statistics on its failed streams, without applying events.
 
         The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
         """
@@ -135,9 +135,9 @@ class ProjectionUpdater:
         return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
-        """Apply the next batch of events to the read model, then retry the quarantined streams that are due.
+        """Apply the next batch of events to the read model, then retry the event streams that failed earlier, if due.
 
-        An error caused by one event quarantines its stream. All other errors propagate.
+        An error caused by one event sets its stream aside (quarantine) for a later retry. All other errors propagate.
         """
         try:
             page, quarantine = await self._advance(self._apply)
@@ -190,12 +190,12 @@ class ProjectionUpdater:
         return position, QuarantineStats(*quarantine)
 
     async def _find_quarantined(self, connection: Connection, stream_ids: Collection[str]) -> Collection[str]:
-        """Return those of the given event stream IDs that this projection has quarantined."""
+        """Return the IDs in `stream_ids` whose event streams are set aside because the read model failed on them."""
         params = {"name": self._name, "stream_ids": list(stream_ids)}
         return set((await connection.execute(SELECT_QUARANTINED, params)).column())
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[RecordedEvent]) -> None:
-        """Apply events to the read model one stream at a time, quarantining each stream that fails."""
+        """Apply events to the read model one event stream at a time, setting each failing stream aside for a retry."""
         streams: dict[str, list[RecordedEvent]] = {}
         for event in events:
             streams.setdefault(event.stream_id, []).append(event)
@@ -203,7 +203,7 @@ class ProjectionUpdater:
             await self._apply_or_quarantine(connection, stream_id, stream_events)
 
     async def _retry_quarantined(self) -> None:
-        """Replay the due quarantined streams up to the projection's checkpoint, and release those that succeed."""
+        """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
         async with self._database.transaction() as connection:
             position, _ = await self._lock_checkpoint(connection)
             due = (await connection.execute(SELECT_DUE, {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX})).column()
@@ -220,7 +220,7 @@ class ProjectionUpdater:
     async def _apply_or_quarantine(
         self, connection: Connection, stream_id: str, events: Sequence[RecordedEvent]
     ) -> bool:
-        """Apply one stream's events to the read model, or quarantine the stream and return False on failure."""
+        """Apply one event stream's events to the read model; on failure, set the stream aside and return False."""
         try:
             async with connection.savepoint():
                 await self._apply(connection, events)
@@ -235,7 +235,7 @@ class ProjectionUpdater:
 
 
 def _is_poison_event_error(error: Exception) -> bool:
-    """Return whether an error may be caused by one event, through invalid data or a bug in the handler.
+    """Return whether an error in updating a read model may be due to one event: invalid data or a handler bug.
 
     Database outages, lock timeouts and schema mismatches do not count.
     """

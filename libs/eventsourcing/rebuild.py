@@ -183,7 +183,7 @@ class ProjectionRebuilder:
                 )
 
     async def _claim(self, database: Database, run_id: str) -> bool:
-        """Claim a read model rebuild for the run with the given id, and return True if that run has completed.
+        """Make the rebuild attempt `run_id` the owner of a read model's rebuild, or return True if it has finished.
 
         Creates the rebuild schema if it is missing or outdated, and takes over the work of an expired run.
 
@@ -240,7 +240,7 @@ class ProjectionRebuilder:
         return is_done
 
     async def _catch_up(self, updater: ProjectionUpdater) -> bool:
-        """Apply events to the new read model, and return whether it reached the watermark within the time slice."""
+        """Replay events into the read model being rebuilt, and return whether it caught up within about a second."""
         deadline = self._clock.monotonic() + TIME_SLICE_SECONDS
         while self._clock.monotonic() < deadline:
             page, _ = await updater.advance()

@@ -97,7 +97,7 @@ class NewEvent(msgspec.Struct, frozen=True):
 
 
 class AppendRequest(msgspec.Struct, frozen=True):
-    """A request to append events to one stream if it is at `expected_version`, which is 0 for a new stream."""
+    """A request to append events to one event store stream if it is at `expected_version` (0 for a new stream)."""
 
     stream_id: str
     expected_version: int
@@ -105,14 +105,14 @@ class AppendRequest(msgspec.Struct, frozen=True):
 
 
 class AppendResult(msgspec.Struct, frozen=True):
-    """The result of a successful append: the stream's new version and the global position of its last event."""
+    """The result of a successful event store append: the stream's new version and its last event's position."""
 
     version: int
     position: int
 
 
 class VersionConflictResult(msgspec.Struct, frozen=True):
-    """The result of an append that stored nothing because the stream was not at the expected version."""
+    """The result of an event store append that stored nothing because the stream was not at the expected version."""
 
     stream_id: str
 
@@ -152,7 +152,7 @@ class PostgresEventStore:
         self._connection = connection
 
     async def append(self, appends: Sequence[AppendRequest]) -> Sequence[AppendResult | VersionConflictResult]:
-        """Append events to several streams, each only if it is at its expected version.
+        """Append events to several event store streams, each only if it is at its expected version.
 
         Each request must name a different stream and contain at least one event.
 
@@ -170,7 +170,7 @@ class PostgresEventStore:
         return [_to_append_result(append, positions) for append in appends]
 
     async def load(self, stream_ids: Collection[str]) -> Mapping[str, Sequence[RecordedEvent]]:
-        """Return all events of each given stream, oldest first, omitting streams that do not exist."""
+        """Load all events of each event store stream in `stream_ids`, oldest first, omitting unknown streams."""
         streams: dict[str, list[RecordedEvent]] = {}
         if stream_ids:
             for event in _to_events(await self._connection.execute(LOAD, {"stream_ids": list(stream_ids)})):
@@ -178,7 +178,7 @@ class PostgresEventStore:
         return streams
 
     async def read_after(self, position: int, limit: int) -> EventPage:
-        """Return up to `limit` events of all streams after a global position, stopping at the watermark."""
+        """Read up to `limit` events after an event store position, stopping before any possibly uncommitted one."""
         watermark, last_position = (await self._connection.execute(SELECT_WATERMARK)).one()
         if watermark <= position:
             return EventPage([], position, watermark, last_position)

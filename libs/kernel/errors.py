@@ -121,9 +121,10 @@ class RejectedError(DockyardError):
 
 
 class TransactionExpiredError(RejectedError):
-    """An error for a command whose transaction is older than the participant's retention period.
+    """An error that rejects a command because its distributed transaction is too old to be deduplicated.
 
-    The participant may have purged the idempotency records, so it cannot determine whether the command already ran.
+    The transaction is older than the receiving service's retention period. That service may have purged the idempotency
+    records, so it cannot determine whether the command already ran.
     """
 
     default_code = "transaction-expired"
@@ -159,7 +160,7 @@ class LockTimeoutError(UnavailableError):
 
     @property
     def row(self) -> str:
-        """The name of the locked database row, or an empty string if it is unknown."""
+        """The name of the database row whose lock timed out, or an empty string if the row is unknown."""
         return self.details.get("row", "")
 
 

@@ -30,7 +30,7 @@ class StringConstraint:
         object.__setattr__(self, "_regex", re.compile(self.pattern))
 
     def is_valid(self, value: str) -> bool:
-        """Return True if the string is within the length limit and matches the pattern."""
+        """Return True if a field's value is within the validation rule's length limit and matches its pattern."""
         return len(value) <= self.max_length and self._regex.fullmatch(value) is not None
 
     @property
@@ -108,7 +108,7 @@ TIMESTAMP_MIN, TIMESTAMP_MAX = datetime(1970, 1, 1, tzinfo=UTC), datetime(9999, 
 
 
 def validate_version(version: int) -> int:
-    """Validate a version number given in the `as_of` request field, and return it.
+    """Validate and return the version number with which a client asks for a resource's past state (`as_of`).
 
     Raises:
         InvalidRequestError: If it is not between 1 and `VERSION_MAX`.
@@ -119,7 +119,7 @@ def validate_version(version: int) -> int:
 
 
 def validate_timestamp(at: datetime) -> datetime:
-    """Validate a timestamp given in the `as_of` request field, and return it.
+    """Validate and return the timestamp with which a client asks for a resource's past state (`as_of`).
 
     Raises:
         InvalidRequestError: If it has no time zone, or is outside the range that every database and protocol supports.

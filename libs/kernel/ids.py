@@ -22,5 +22,5 @@ def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
 
 
 def min_id_at(prefix: str, at_unix_ms: int) -> str:
-    """Return the lower bound of the ids created at the given time; all older ids sort before it."""
+    """Return the lower bound of the time-sortable ids created at `at_unix_ms`; all older ids sort before it."""
     return f"{prefix}_{at_unix_ms:012x}"

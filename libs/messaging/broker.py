@@ -33,7 +33,10 @@ class BrokerStreamInfo:
     group_offsets: Mapping[str, int]
 
     def is_intact(self, writer: str, after: int, upto: int) -> bool:
-        """Return whether the stream belongs to `writer`, has no gap after `after` and ends at or before `upto`."""
+        """Return whether a broker stream belongs to the outbox `writer` and still has every event that it should.
+
+        The stream must retain all events after number `after`, without a gap, and end at or before number `upto`.
+        """
         return (
             self.writer == writer
             and self.first <= after + 1 <= self.last + 1 <= upto + 1
@@ -53,14 +56,14 @@ class BrokerPublisher(Protocol):
         ...
 
     async def reset_stream(self, stream: str, writer: str, after: int) -> None:
-        """Replace a broker stream and its offsets with an empty stream that belongs to `writer`.
+        """Replace a broker stream and its consumer offsets with an empty stream owned by the outbox `writer`.
 
         The next event published to the stream has the number `after + 1`.
         """
         ...
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        """Append a batch of events to each broker stream, if the stream ends at the expected number.
+        """Append a batch of events to each broker stream whose last event has the expected sequence number.
 
         Args:
             batches: Maps each stream to its expected last number and the events that follow it. A batch is appended
@@ -83,7 +86,7 @@ class BrokerSubscriber(Protocol):
     """
 
     async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
-        """Read the events that follow the given offsets from the broker, at most `count` per stream.
+        """Read from the broker up to `count` events per stream, starting after each stream's offset in `after`.
 
         Waits up to `timeout_seconds` for the first event. Each stream's events are in order, but have gaps if the
         broker has lost data.
@@ -91,7 +94,7 @@ class BrokerSubscriber(Protocol):
         ...
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
-        """Report a consumer group's offsets to the broker, and return the offset each stream is trimmed to.
+        """Report a consumer group's offsets to the broker, and return up to where each stream may have been deleted.
 
         The offsets must already be durable in the consumer's database.
         """

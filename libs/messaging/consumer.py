@@ -46,7 +46,7 @@ log = get_logger(__name__)
 
 
 def consumer_failpoints(group: str) -> tuple[str, ...]:
-    """Return the names of the failpoints before and after a consumer group's database commit."""
+    """Return the names of the test crash points just before and after a consumer group's database commit."""
     return (f"consumer.before-commit:{group}", f"consumer.after-commit:{group}")
 
 
@@ -100,7 +100,7 @@ class Consumer:
         self._next_commit_at = self._next_resync_at = 0.0
 
     async def run(self) -> None:
-        """Consume events and retry deferred messages until the task is cancelled."""
+        """Consume events from the broker and retry messages that failed earlier, until the task is cancelled."""
         log_fields = {"group": self._group}
         async with asyncio.TaskGroup() as group:
             group.create_task(retry_forever(self._run_once, self._clock, "consuming", log_fields))
@@ -147,7 +147,7 @@ class Consumer:
         return offsets
 
     async def _process(self, deliveries: Sequence[DeliveredEvent]) -> bool:
-        """Apply or defer the deliveries, and return False if another replica has already consumed any of them."""
+        """Run the handler on received messages or queue them for retry; return False if another replica was first."""
         try:
             with process_spans(self._group, deliveries) as traced:
                 try:
@@ -163,7 +163,7 @@ class Consumer:
         return True
 
     async def _apply_batch(self, deliveries: Sequence[DeliveredEvent]) -> None:
-        """Claim message deliveries in the inbox, and apply or defer them, in one database transaction.
+        """Mark received messages as consumed, and handle them or queue them for retry, in one database transaction.
 
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
@@ -176,7 +176,7 @@ class Consumer:
         after_commit()
 
     async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
-        """Run the message handler in a savepoint, and defer the deliveries to the retry queue if it fails.
+        """Run the message handler in a savepoint, and move the messages to the retry queue if it fails.
 
         The transaction keeps its claim, so a replica that waits for the claim does not repeat the failing batch.
         """
@@ -190,9 +190,9 @@ class Consumer:
             return self.redelivery.wake
 
     async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
-        """Run the handler on claimed deliveries, and return the callback to run after the commit.
+        """Run the handler on messages just marked as consumed, and return the callback to run after the commit.
 
-        A delivery whose subject already has a deferred message is deferred too, to preserve the subject's order.
+        A message is queued for retry instead if an earlier one with the same subject (ordering key) is still queued.
         """
         retry_queue = RetryQueue(connection, self._group)
         blocked_subjects = await retry_queue.find_blocked_subjects({delivery.subject for delivery in deliveries})
@@ -216,7 +216,7 @@ class Consumer:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
     async def _defer(self, deliveries: Sequence[DeliveredEvent], error: str) -> None:
-        """Claim the deliveries and add them to the retry queue in a new transaction.
+        """Mark failed messages as consumed and add them to the retry queue, in a new database transaction.
 
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
@@ -281,7 +281,7 @@ class Consumer:
         return True
 
     async def _skip_trimmed(self, stream: str, after: int, upto: int) -> bool:
-        """Advance a stream's offset past trimmed events, and return False if the offset is no longer `after`.
+        """Move a consumer group's offset past events that the broker deleted, or return False if it has moved.
 
         A new consumer group simply starts at the oldest retained event. An existing group had consumed these events and
         lost the results in a database restore, so a dead letter is recorded to alert an operator.
@@ -311,7 +311,7 @@ def _format_error(error: Exception) -> str:
 def split_at_gaps(
     offsets: Mapping[str, int], deliveries: Sequence[DeliveredEvent]
 ) -> tuple[list[DeliveredEvent], dict[str, int]]:
-    """Return the deliveries that follow each stream's offset without a gap, and the first number after each gap.
+    """Split received events into those that continue their stream's numbering, and the first number after each gap.
 
     An entry without an ID was not published by the relay and counts as a gap.
     """

@@ -61,13 +61,13 @@ ID_MAX = 2**63 - 1
 
 
 class PostgresDeadLetterAdmin:
-    """The dead letter admin operations of one service, backed by its PostgreSQL database."""
+    """The operator's actions on one service's failed messages (list, retry, skip), stored in PostgreSQL."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
 
     async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
-        """Return a page of deferred messages and dead letters, oldest first, optionally filtered by state."""
+        """Return a page of failed messages (awaiting retry or dead-lettered), oldest first, optionally by state."""
         parked = {DEAD_LETTERED: [True], DEFERRED: [False]}.get(state, [True, False])
         params = {"after": _parse_id(after or "0"), "parked": parked, "limit": limit}
         return [DeferredMessage(*row) for row in await self._fetch_rows(SELECT_PAGE, params)]

@@ -62,14 +62,14 @@ class AlreadyConsumedError(Exception):
 
 
 class Inbox:
-    """The stream offsets of one consumer group, read and updated on the caller's database connection."""
+    """An idempotent consumer's record of how far its group has read each broker stream, kept in the database."""
 
     def __init__(self, connection: Connection, group: str) -> None:
         self._connection = connection
         self._group = group
 
     async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
-        """Return the consumer group's offset in each stream, creating missing offsets at 0."""
+        """Return how far the consumer group has read each broker stream, creating missing offsets at 0."""
         await self._connection.execute(INSERT_MISSING_OFFSETS, {"consumer_group": self._group, "streams": streams})
         return await self._select_offsets(streams)
 
@@ -78,13 +78,13 @@ class Inbox:
         return dict(rows)
 
     async def has_offsets(self, expected: Mapping[str, int]) -> bool:
-        """Return whether the consumer group's stored offsets equal the expected ones in every given stream."""
+        """Return whether the consumer group's offsets in the database equal `expected` for each stream listed there."""
         return await self._select_offsets(list(expected)) == expected
 
     async def claim(
         self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int], lock_timeout_ms: int
     ) -> None:
-        """Advance the consumer group's offsets from `expected` past the deliveries, and lock the offset rows.
+        """Mark messages as consumed by advancing the consumer group's offsets past them, and lock the offset rows.
 
         Also sets the lock timeout for the rest of the transaction.
 
@@ -103,12 +103,15 @@ class Inbox:
             raise AlreadyConsumedError
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
-        """Move a stream's offset from `after` to `upto`, past lost events, and return whether it was updated."""
+        """Move the consumer group's offset in a broker stream past lost events, from `after` to `upto`.
+
+        Returns False, and changes nothing, if the stored offset is not `after`.
+        """
         params = {"consumer_group": self._group, "stream": stream, "after": after, "upto": upto}
         return await self._connection.count(SKIP, params) == 1
 
     async def advance_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Advance the consumer group's stored offsets to the given values, never moving one backwards."""
+        """Advance the consumer group's offsets in the database to `offsets`, never moving one backwards."""
         if offsets:
             params = {"consumer_group": self._group, "streams": list(offsets), "uptos": list(offsets.values())}
             await self._connection.execute(ADVANCE_OFFSETS, params)

@@ -32,10 +32,10 @@ INSERT_EVENTS = text(
 class Outbox:
     """The transactional outbox writer, which inserts events in the caller's database transaction.
 
-    Events with the same subject are published in commit order, provided that each transaction locks a row of that
-    subject (such as its event stream, product, shipment or barrier record) before it adds events. The lock makes the
-    outbox sequence agree with the commit order. A rejection that reads no row needs no lock, because it does not depend
-    on other transactions.
+    Events with the same subject (ordering key) are published in commit order, provided that each transaction locks a
+    row of that subject (such as its event stream, product, shipment or idempotency record) before it adds events. The
+    lock makes the outbox sequence agree with the commit order. A rejection that reads no row needs no lock, because it
+    does not depend on other transactions.
 
     A transaction may otherwise start early, stay open for a long time, or be prepared. It delays only its own events.
 

@@ -1,4 +1,4 @@
-"""Redelivery of deferred messages, with exponential backoff and a dead letter queue.
+"""Redelivery of messages that a consumer failed to handle, with exponential backoff and a dead letter queue.
 
 Retries run in the background, so a failing message does not block its consumer group. See docs/patterns.md.
 """
@@ -41,14 +41,14 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RetryState:
-    """The in-memory backoff state of a deferred message: attempts so far and the time of the next retry."""
+    """The in-memory backoff state of a failed message: attempts so far and the time of the next retry."""
 
     attempts: int
     retry_at: float
 
 
 class RedeliveryWorker:
-    """A background worker that retries the oldest deferred message of each subject (ordering key).
+    """A background worker that retries a consumer group's failed messages, in order per subject (ordering key).
 
     Due messages are first retried as one batch. Many may need the same row, and if each waited for the lock separately
     their requests could time out. If the batch fails, each message is retried alone with a short lock timeout.
@@ -66,16 +66,16 @@ class RedeliveryWorker:
         self._wakeup = asyncio.Event()
 
     def wake(self) -> None:
-        """Wake the redelivery worker because a message has been deferred."""
+        """Wake the worker that retries failed messages, because a message has been added to its queue."""
         self._wakeup.set()
 
     async def run_once(self) -> None:
-        """Report the backlog and retry the deferred messages that are due, or wait if there are none."""
+        """Update the retry queue's metrics and retry the failed messages that are due, or wait if there are none."""
         if not (await self._report_backlog() and await self.step()):
             await self._wait()
 
     async def step(self) -> int:
-        """Retry the deferred messages that are due, and return how many were attempted.
+        """Retry the consumer group's failed messages whose backoff has elapsed, and return how many were attempted.
 
         A message that fails again is rescheduled with backoff, or becomes a dead letter at its failure limit.
 
@@ -101,7 +101,7 @@ class RedeliveryWorker:
         return len(due)
 
     async def _retry_batch(self, row_ids: Sequence[int]) -> int | None:
-        """Retry several deferred messages in one transaction.
+        """Run the handler again on several messages from the retry queue, in one database transaction.
 
         Returns:
             The size of the batch, 0 if another replica has taken all its messages, or None if it failed. After a
@@ -133,7 +133,7 @@ class RedeliveryWorker:
         self._retries[row_id] = RetryState(attempts + 1, self._clock.monotonic() + delay_seconds)
 
     async def _redeliver(self, row_ids: Sequence[int], lock_timeout_ms: int) -> bool:
-        """Dequeue and apply deferred messages, and return False if another replica has taken all of them."""
+        """Take messages from the retry queue and run the handler on them; return False if another replica took all."""
         with ExitStack() as spans:
             async with self._database.transaction() as connection:
                 deliveries = await RetryQueue(connection, self._group).dequeue(row_ids, lock_timeout_ms)
@@ -156,7 +156,7 @@ class RedeliveryWorker:
             )
 
     async def _report_backlog(self) -> bool:
-        """Update the retry queue's lag and dead letter metrics, and return whether any message is deferred."""
+        """Update the retry queue's lag and dead letter metrics, and return whether any message awaits a retry."""
         async with self._database.read() as connection:
             dead_lettered, deferred, lag_seconds = await RetryQueue(connection, self._group).count()
         component = f"deferred messages of {self._group}"
@@ -165,7 +165,7 @@ class RedeliveryWorker:
         return deferred > 0
 
     async def _wait(self) -> None:
-        """Sleep until a message is deferred, the next retry is due, or the poll interval has elapsed."""
+        """Sleep until a message joins the retry queue, the next retry is due, or the poll interval has elapsed."""
         now = self._clock.monotonic()
         delay_seconds = min(
             (retry.retry_at - now for retry in self._retries.values() if retry.retry_at > now),

@@ -119,7 +119,7 @@ class RedisStreamsBroker:
             raise
 
     async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
-        """Return a snapshot of each of the given Redis streams, omitting missing or invalid ones."""
+        """Return the retained event range and consumer offsets of each named Redis stream, omitting unusable ones."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream in streams:
                 pipeline.xinfo_stream(self._stream_prefix + stream)
@@ -149,7 +149,7 @@ class RedisStreamsBroker:
             await pipeline.execute()
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        """Append each batch to its Redis stream if it ends at the expected number, and return the last numbers."""
+        """Append events to each Redis stream that ends at the expected event number, and return the last numbers."""
         # One transaction, so that a consumer blocked on several streams wakes once and receives all the events.
         async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
             for stream, (after, events) in batches.items():
@@ -159,7 +159,7 @@ class RedisStreamsBroker:
         return dict(zip(batches, last_numbers, strict=True))
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
-        """Record each Redis stream's trimmed offset and delete consumed entries, except the most recent ones."""
+        """Delete Redis stream entries that all groups have read, except recent ones, and record the offset."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in offsets.items():
                 pipeline.hset(self._metadata_prefix + stream, TRIMMED_FIELD, str(number))
@@ -169,7 +169,7 @@ class RedisStreamsBroker:
             await pipeline.execute()
 
     async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
-        """Read the events that follow the given offsets from Redis, blocking up to the timeout for the first."""
+        """Read the events after each stream's offset in `after` from Redis, waiting up to the timeout for the first."""
         last_ids: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
         # BLOCK 0 would wait forever, and Redis expires short waits late (at its `hz` rate). So a zero timeout does not
         # block at all.
@@ -182,7 +182,7 @@ class RedisStreamsBroker:
         return _parse_deliveries(response, self._stream_prefix, seconds_now * 1000 + micros // 1000)
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
-        """Store a consumer group's offsets in Redis, and return the offset each stream is trimmed to."""
+        """Store a consumer group's offsets in Redis, and return up to where each stream may have been deleted."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in offsets.items():
                 pipeline.hset(self._metadata_prefix + stream, GROUP_PREFIX + group, str(number))
@@ -249,7 +249,7 @@ def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
 
 
 def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[DeliveredEvent]:
-    """Convert a Redis XREAD response to deliveries.
+    """Convert a Redis XREAD response to the list of events that a consumer receives.
 
     redis-py returns a list of pairs with RESP2 and a mapping with RESP3.
     """

@@ -119,7 +119,7 @@ PURGE = text(
 
 @dataclass(frozen=True, slots=True)
 class OutboxStreamState:
-    """The state of one stream as recorded in the publishing service's database.
+    """The outbox database's record of one broker stream: its owner and how far it is numbered and consumed.
 
     Attributes:
         writer: Random ID that identifies this outbox as the stream's publisher.
@@ -213,7 +213,7 @@ class OutboxRelay:
             await self._wait()
 
     async def step(self) -> int:
-        """Publish the next batch of outbox events, reconciling with the broker if due, and return their count.
+        """Publish the next batch of outbox events and return their count, first repairing broker streams if due.
 
         Raises:
             UnavailableError: If the database or the broker is unavailable.
@@ -349,7 +349,7 @@ class OutboxRelay:
         return len(events)
 
     async def _load_next_batches(self) -> Mapping[str, tuple[int, Sequence[OutgoingEvent]]]:
-        """Load each stream's next unpublished events from the outbox, with the number that they follow.
+        """Load each broker stream's next unpublished outbox events, with the number of its last published event.
 
         If the events do not directly follow the stream's last number, return no batches and force a reconciliation.
         This happens when a relay that was paused in mid-step resets a stream that another relay has advanced.
@@ -372,7 +372,7 @@ class OutboxRelay:
         return batches
 
     async def _publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        """Publish the batches with a producer span for each event, and return each stream's last number."""
+        """Send outbox events to the broker, tracing each one, and return each stream's last event number."""
         started = {stream: [start_publish_span(event) for event in events] for stream, (_, events) in batches.items()}
         traced = {stream: (after, [event for event, _ in started[stream]]) for stream, (after, _) in batches.items()}
         spans = [span for pairs in started.values() for _, span in pairs]
@@ -388,7 +388,7 @@ class OutboxRelay:
                 span.end()
 
     async def _wait(self) -> None:
-        """Sleep until the relay is woken or the next reconciliation is due."""
+        """Sleep until the outbox relay is woken or its next check of the broker for lost events is due."""
         try:
             async with asyncio.timeout(
                 max(self._next_reconcile_at - self._clock.monotonic(), RECONCILE_RETRY_DELAY_SECONDS)

@@ -77,19 +77,19 @@ ERROR_LENGTH_MAX = 1000
 
 
 class RetryQueue:
-    """The deferred messages and dead letters of one consumer group, accessed on the caller's connection."""
+    """One consumer group's database queue of failed messages, which await a retry or, as dead letters, an operator."""
 
     def __init__(self, connection: Connection, group: str) -> None:
         self._connection = connection
         self._group = group
 
     async def find_blocked_subjects(self, subjects: Collection[str]) -> set[str]:
-        """Return those of the given subjects (ordering keys) that have a deferred message or a dead letter."""
+        """Return the ordering keys in `subjects` that are blocked by a message awaiting retry or by a dead letter."""
         params = {"consumer_group": self._group, "subjects": sorted(subjects)}
         return set((await self._connection.execute(SELECT_BLOCKED_SUBJECTS, params)).column())
 
     async def add(self, deliveries: Sequence[DeliveredEvent], error: str, *, dead_lettered: bool = False) -> None:
-        """Append deliveries to the retry queue with their error, optionally as dead letters."""
+        """Append received messages to the retry queue with the error that stopped them, optionally as dead letters."""
         if deliveries:
             await self._connection.execute(
                 INSERT_MESSAGES,
@@ -110,7 +110,7 @@ class RetryQueue:
             )
 
     async def find_due(self, exclude: Collection[int], limit: int) -> Sequence[int]:
-        """Return the row IDs of the deferred messages that can be retried now, at most one per subject.
+        """Return the row IDs of the failed messages that can be retried now, at most one per ordering key.
 
         Only the first message of a subject (ordering key) is eligible. If it is a dead letter or its ID is in
         `exclude`, it blocks the subject, and none of that subject's messages is returned. The IDs are ordered oldest
@@ -120,7 +120,10 @@ class RetryQueue:
         return (await self._connection.execute(SELECT_DUE, params)).column()
 
     async def count(self) -> tuple[int, int, float]:
-        """Return the dead letter count, the deferred message count and the oldest deferred age in seconds."""
+        """Return the number of dead letters, the number of messages awaiting retry, and the latter's maximum age.
+
+        The age is in seconds.
+        """
         dead_lettered, deferred, oldest_age_seconds = (
             await self._connection.execute(COUNT, {"consumer_group": self._group})
         ).one()
@@ -136,6 +139,6 @@ class RetryQueue:
         return [DeliveredEvent(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
 
     async def record_failure(self, row_id: int, error: str, failures_max: int) -> bool:
-        """Record a non-transient failure of a deferred message, and return whether it is now a dead letter."""
+        """Record a non-transient failure of a retried message, and return whether it has become a dead letter."""
         params = {"message_id": row_id, "error": error[:ERROR_LENGTH_MAX], "failures_max": failures_max}
         return bool(await self._connection.scalar(RECORD_FAILURE, params))

@@ -14,7 +14,7 @@ PARTITIONS = 4
 
 
 def stream_for(topic: str, source: str, subject: str) -> str:
-    """Return the name of the broker stream for an event, chosen by its topic, its source and a subject hash.
+    """Return the name of the broker stream for an event, from its topic, publisher and hashed ordering key.
 
     `source` is a service name, or a CloudEvents source path that ends in one.
     """
@@ -29,7 +29,7 @@ def topic_of(stream: str) -> str:
 
 
 def published_streams(source: str) -> Mapping[str, Sequence[str]]:
-    """Map each stream that a service publishes to the consumer groups that subscribe to it."""
+    """Map each broker stream that a service publishes to the consumer groups that read that stream."""
     streams = {
         stream: TOPICS[topic].consumer_groups
         for topic in published_topics(source)

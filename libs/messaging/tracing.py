@@ -24,7 +24,7 @@ from libs.telemetry.tracing import (
 
 
 def start_publish_span(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
-    """Start an event's `publish <type>` span, and return the event with its new trace context and the span.
+    """Start the tracing span for publishing an event, and return the event (with that trace context) and the span.
 
     The caller must end the span.
     """
@@ -34,7 +34,7 @@ def start_publish_span(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
 
 @contextmanager
 def process_spans(group: str, deliveries: Sequence[DeliveredEvent]) -> Iterator[Sequence[DeliveredEvent]]:
-    """Open a `process <type>` span for each delivery, and yield the deliveries with their spans attached.
+    """Open a tracing span for processing each received event, and yield the events with their spans attached.
 
     If the block raises `AlreadyConsumedError`, the spans are not exported.
     """

@@ -1,6 +1,7 @@
-"""The audit trail of one transaction at a participant, built from the rows of the idempotency barrier.
+"""The audit trail of one distributed transaction at one service, built from its idempotency records.
 
-Every action, confirm and compensation leaves a timestamped barrier row, so no separate history table is needed.
+Every action, confirm and compensation leaves a timestamped row in the `barrier` table, so no separate history table is
+needed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,7 +32,7 @@ SELECT_PREPARED_AT = text("SELECT prepared FROM pg_prepared_xacts WHERE gid = :g
 
 @dataclass(frozen=True, slots=True)
 class TrailEvent:
-    """One event in a participant's audit trail, with a description such as "stock held"."""
+    """One event in a service's audit trail of a distributed transaction, such as "stock held"."""
 
     at: datetime
     description: str
@@ -41,7 +42,10 @@ class TrailEvent:
 
 @dataclass(frozen=True, slots=True)
 class HoldInterval:
-    """The period in which a transaction held or locked a resource. `until` is None while it still does."""
+    """The period in which a distributed transaction reserved or locked a resource, such as stock.
+
+    `until` is None while the resource is still held.
+    """
 
     description: str
     since: datetime
@@ -50,9 +54,9 @@ class HoldInterval:
 
 @dataclass(frozen=True, slots=True)
 class ActiveEffect:
-    """An action that was applied, or may have been, and has not been compensated.
+    """An audit trail entry for an action, such as a charge, that may be in effect and has not been compensated.
 
-    `final` is false while the action is only held or prepared, or has no result yet.
+    `final` is false while the action is only reserved or prepared, or has no result yet.
     """
 
     description: str
@@ -62,7 +66,7 @@ class ActiveEffect:
 
 @dataclass(frozen=True, slots=True)
 class AuditTrail:
-    """The history of one transaction at one participant.
+    """The audit trail of one distributed transaction at one service: what the service did and what is in effect.
 
     Attributes:
         events: The actions, confirms and compensations, oldest first.
@@ -92,7 +96,7 @@ class AuditTrailLabels:
 
 
 class _StoredRejectionFields(msgspec.Struct):
-    """The fields of a stored result that an audit trail shows. Both are empty unless it is a rejection."""
+    """The error code and message of a command's stored result, for audit trails. Both are empty for a success."""
 
     code: str = ""
     message: str = ""
@@ -111,11 +115,11 @@ class _AuditTrailRow:
 async def read_trail(
     connection: Connection, transaction_id: str, labels: Mapping[str, AuditTrailLabels], gid: str = ""
 ) -> AuditTrail:
-    """Read the audit trail of one transaction from the idempotency barrier.
+    """Read what a service did for one distributed transaction (its audit trail) from its idempotency records.
 
     Args:
         connection: A connection to the participant's database.
-        transaction_id: The distributed transaction.
+        transaction_id: Selects the records to read.
         labels: The descriptions, by step name. Other steps are omitted. A prepared transaction is attributed to the
             first step.
         gid: PostgreSQL's name for the transaction while it is prepared. If empty, prepared transactions are ignored.
@@ -162,9 +166,10 @@ def _to_event(effect: _AuditTrailRow, labels: AuditTrailLabels) -> TrailEvent:
 def _to_active_effect(
     effect: _AuditTrailRow, effects: Sequence[_AuditTrailRow], labels: AuditTrailLabels
 ) -> ActiveEffect | None:
-    """Return the active effect of a barrier row, or None if it is not an action that is still in effect.
+    """Convert an audit trail row to an `ActiveEffect` if it records an action that is still in effect.
 
-    A compensation that has started but has no result yet leaves the action in effect.
+    Returns None for a confirm or a compensation, and for an action that was rejected or compensated. A compensation
+    that has no result yet leaves the action in effect.
     """
     if effect.operation is not Operation.DO or effect.rejection is not None:
         return None
@@ -182,7 +187,10 @@ def _to_active_effect(
 def _to_hold_interval(
     effect: _AuditTrailRow, effects: Sequence[_AuditTrailRow], labels: AuditTrailLabels
 ) -> HoldInterval | None:
-    """Return the period from a held or prepared action to its confirm or compensation, or None if no hold."""
+    """Return the period in which an action kept a resource reserved or locked, until confirmed or compensated.
+
+    Returns None unless the audit trail row is a reserved or prepared action that was not rejected.
+    """
     if effect.operation is not Operation.DO or effect.mode is ExecutionMode.IMMEDIATE or effect.rejection is not None:
         return None
     end_times = [other.at for other in effects if other.step == effect.step and other.operation is not Operation.DO]

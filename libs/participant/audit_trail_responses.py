@@ -8,7 +8,10 @@ from libs.participant.audit_trail import AuditTrail
 
 
 def trail_to_proto(trail: AuditTrail) -> participant_pb2.Trail:
-    """Convert an audit trail to its protobuf message. An open hold gets `until_unix_ms` 0."""
+    """Convert a transaction's audit trail to its protobuf message.
+
+    A reservation or lock that has not ended gets `until_unix_ms` 0.
+    """
     return participant_pb2.Trail(
         events=[
             participant_pb2.TrailEvent(
@@ -37,7 +40,7 @@ def _unix_ms(at: datetime) -> int:
 
 
 class TrailEventOut(ResponseBody):
-    """The part of a response body that describes one action, confirm or compensation in an audit trail."""
+    """The part of a response body that describes one event in a transaction's audit trail, such as "stock held"."""
 
     at: datetime
     description: str
@@ -57,7 +60,7 @@ class HoldIntervalOut(ResponseBody):
 
 
 class ActiveEffectOut(ResponseBody):
-    """The part of a response body that describes a transaction's action that has not been compensated.
+    """The part of a response body that describes a transaction's action, such as a charge, that is not undone.
 
     `final` is false while the action is only held, authorised or prepared, or is still in progress.
     """
@@ -70,7 +73,7 @@ class ActiveEffectOut(ResponseBody):
 class AuditTrailOut(ResponseBody):
     """The response body with the audit trail of one distributed transaction at this service.
 
-    `purged` is true if the transaction is so old that its records may have been deleted.
+    `purged` is true if no action is recorded and the transaction is so old that its records may have been deleted.
     """
 
     transaction_id: str
@@ -81,7 +84,7 @@ class AuditTrailOut(ResponseBody):
 
 
 def trail_to_response(transaction_id: str, trail: AuditTrail) -> AuditTrailOut:
-    """Convert an audit trail to its REST response model."""
+    """Convert a service's audit trail of one distributed transaction to its REST response body."""
     return AuditTrailOut(
         transaction_id=transaction_id,
         events=TrailEventOut.from_objects(trail.events),

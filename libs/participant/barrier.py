@@ -19,7 +19,7 @@ import msgspec
 
 
 class Operation(StrEnum):
-    """The operation of a participant command: apply an action (do), compensate it (undo) or confirm it."""
+    """The operations that a saga can ask of a service: apply an action (do), compensate it (undo) or confirm it."""
 
     DO = "do"
     UNDO = "undo"
@@ -27,7 +27,7 @@ class Operation(StrEnum):
 
 
 class ExecutionMode(StrEnum):
-    """The way in which a participant applies an action. The barrier stores it for the audit trail.
+    """The ways in which a service can apply its part of a distributed transaction: at once, reserved or prepared.
 
     Attributes:
         IMMEDIATE: The action takes effect at once, as in a saga.
@@ -49,7 +49,7 @@ class BarrierKey(msgspec.Struct, frozen=True, order=True):
 
 
 class BarrierClaimRequest(msgspec.Struct, frozen=True):
-    """A request to claim a key in the idempotency barrier before a command is applied.
+    """A request to record (claim) a command's idempotency key before the command is applied, to detect duplicates.
 
     Attributes:
         key: The key to claim.
@@ -65,51 +65,51 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
 
 
 class FirstAttemptVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for a new command, which the caller must now apply.
+    """The result of an idempotency check for a command that is new, which the caller must now apply.
 
-    For a compensation, `do_result` is the stored result of its action.
+    For a compensation, `do_result` is the stored result of the action that it undoes.
     """
 
     do_result: bytes | None = None
 
 
 class DuplicateVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for a duplicate command, with the stored result that the caller must return."""
+    """The result of an idempotency check for a duplicate command, with the stored response to return again."""
 
     result: bytes
 
 
 class InProgressVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for a command whose earlier work may be unfinished, which the caller must resume.
+    """The result of an idempotency check for a command whose earlier work may be unfinished and must be resumed.
 
-    An earlier database transaction committed the claim without a result. A compensation also gets this if its action
-    has no result yet, or if the action's row may have been purged. For a compensation, `do_result` is the stored result
-    of its action, if there is one.
+    An earlier database transaction recorded the command's key without a result. A compensation also gets this if the
+    action that it undoes has no result yet, or if that action's record may have been purged. For a compensation,
+    `do_result` is the stored result of that action, if there is one.
     """
 
     do_result: bytes | None = None
 
 
 class AlreadyCompensatedVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for an action that arrived after its compensation, and so must not be applied."""
+    """The result of an idempotency check for a command that arrived after its compensation and must not run."""
 
 
 class ExpiredTransactionVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for an action of a transaction so old that its records may have been purged.
+    """The result of an idempotency check for a command so old that its transaction's records may be purged.
 
-    The action must not be applied now, but it may have been applied before.
+    The command must not be applied now, but it may have been applied before.
     """
 
 
 class EmptyCompensationVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for a compensation whose action never ran, so there is nothing to compensate.
+    """The result of an idempotency check for a compensation that has nothing to undo: its action never ran.
 
     The action is now blocked, and is rejected if it arrives later.
     """
 
 
 class KeyReusedVerdict(msgspec.Struct, frozen=True):
-    """The barrier's result for an idempotency key that was already used with a different payload."""
+    """The result of an idempotency check for a command whose key was already used with a different payload."""
 
 
 BarrierVerdict = (
@@ -124,7 +124,7 @@ BarrierVerdict = (
 
 
 class BarrierRow(msgspec.Struct, frozen=True):
-    """A stored row of the idempotency barrier.
+    """The stored idempotency record of one command: a row of the `barrier` table.
 
     Attributes:
         fingerprint: The hash of the payload that claimed the key.
@@ -140,27 +140,30 @@ class BarrierRow(msgspec.Struct, frozen=True):
 
 
 class Barrier(Protocol):
-    """The interface of the idempotency barrier, which claims keys and stores results in the caller's transaction.
+    """The interface of the idempotency barrier, the store that detects duplicate and out-of-order commands.
 
-    A batch contains at most one request for each (transaction, step), so an action, its confirm and its compensation
-    never share a batch.
+    It records keys and results in the caller's database transaction. A batch contains at most one request for each
+    (transaction, step), so an action, its confirm and its compensation never share a batch.
     """
 
     async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
-        """Claim the idempotency keys of a batch of commands, and return one result per request, in order."""
+        """Record the idempotency keys of a batch of commands, and classify each in order (new, duplicate, etc.)."""
         ...
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
-        """Store the encoded results of commands that were claimed in this or an earlier database transaction."""
+        """Store the encoded results of commands under their idempotency keys, so that duplicates get the same result.
+
+        The keys may have been recorded in an earlier database transaction.
+        """
         ...
 
     async def release(self, keys: Sequence[BarrierKey]) -> None:
-        """Delete claims that this database transaction made first but did not apply, so that a retry can run."""
+        """Delete the newly recorded idempotency keys of commands that were not applied, so that a retry can run."""
         ...
 
 
 def do_key(key: BarrierKey) -> BarrierKey:
-    """Return the barrier key of the action that has the same transaction and step as `key`."""
+    """Return the idempotency key of the original action (do), given the key of its compensation or confirm."""
     return BarrierKey(key.transaction_id, key.step, Operation.DO)
 
 
@@ -173,10 +176,10 @@ def evaluate_claim(
     *,
     may_be_purged: bool = False,
 ) -> BarrierVerdict:
-    """Classify a command as new, duplicate, blocked or mismatched from its rows in the idempotency barrier.
+    """Classify a command, for example as new, duplicate or already compensated, from its idempotency records.
 
     Args:
-        request: The claim to classify.
+        request: The command's key and payload hash, which are compared with the stored rows.
         inserted: True if this database transaction inserted the request's row.
         do_inserted: For a compensation, true if this database transaction inserted the row of its action.
         own_row: The request's row, if it already existed.
@@ -233,9 +236,9 @@ def _evaluate_undo(
 
 
 def check_batch(requests: Sequence[BarrierClaimRequest]) -> None:
-    """Assert that a batch has at most one claim request for each (transaction, step).
+    """Assert that a batch of idempotency checks has at most one command for each step of a transaction.
 
-    The batcher's key keeps such requests apart, so a violation is a bug.
+    The batcher's key keeps such commands apart, so a violation is a bug.
     """
     steps = {(request.key.transaction_id, request.key.step) for request in requests}
     assert len(steps) == len(requests), "commands for the same transaction and step must not share a batch"

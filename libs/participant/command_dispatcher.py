@@ -1,4 +1,4 @@
-"""Routing of a participant's actions, confirms and compensations by execution mode.
+"""Routing of the saga commands that a service receives, to two-phase commit or to its ordinary handler.
 
 A command that releases a lock never queues behind one that waits for a lock. Ordinary batches do not wait for rows.
 Prepares, and commands that need a locked row, run in separate queues.
@@ -27,15 +27,18 @@ class TwoPhaseResource(Protocol[C_contra, R_co]):
     """The interface of a two-phase commit participant. `TwoPhasePrepareManager` implements it."""
 
     async def prepare(self, command: C_contra, deadline_at: float) -> R_co:
-        """Apply a command in a prepared transaction before the deadline, and return its result as a yes vote."""
+        """Apply a command in a prepared transaction (phase one of two-phase commit), and return its result.
+
+        Returning is a vote to commit. `deadline_at` is the monotonic time after which nothing is prepared.
+        """
         ...
 
     async def commit(self, transaction_id: str) -> bool:
-        """Commit a prepared transaction. Return False if none is prepared under this id."""
+        """Commit a prepared transaction (two-phase commit). Return False if none is prepared under `transaction_id`."""
         ...
 
     async def roll_back(self, transaction_id: str, *, wait_for_locks: bool) -> bool:
-        """Roll back a prepared transaction. Return False if none is prepared under this id."""
+        """Roll back a prepared transaction (two-phase commit). Return False if `transaction_id` has none."""
         ...
 
 
@@ -60,7 +63,9 @@ class CommandDispatcher(Generic[C, R]):
 
     # Not `async`: every command passes through here, so this saves a coroutine per command.
     def execute(self, command: C, options: CommandOptions = DEFAULT_OPTIONS) -> Coroutine[Any, Any, R]:
-        """Execute a participant command in its execution mode. A duplicate returns the same result.
+        """Execute a saga command at this service, through two-phase commit if its mode asks for that.
+
+        A duplicate command returns the same result.
 
         Raises:
             RejectedError: If the command is rejected.
@@ -83,7 +88,8 @@ class CommandDispatcher(Generic[C, R]):
     async def _execute_prepared(self, command: C, options: CommandOptions) -> R:
         """Execute a prepare, commit or rollback command of two-phase commit.
 
-        A commit or rollback then also runs the ordinary handler, which records it in the barrier and finishes any hold.
+        A commit or rollback then also runs the ordinary handler, which stores its idempotency record and confirms or
+        cancels any reservation.
         """
         match command.claim_request.key.operation:
             case Operation.DO:

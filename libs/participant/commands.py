@@ -1,4 +1,4 @@
-"""Participant commands, and the barrier claims that make them idempotent."""
+"""The types of the commands that a saga participant executes, and helpers for their idempotency keys."""
 
 import hashlib
 from typing import Generic, Protocol, TypeVar
@@ -16,16 +16,16 @@ PREPARED_ID_LENGTH_MAX = 180
 
 
 class IdempotentCommand(Protocol):
-    """The interface of a command that the idempotency barrier can deduplicate."""
+    """The interface of a command that carries an idempotency key, so that its duplicates can be detected."""
 
     @property
     def claim_request(self) -> BarrierClaimRequest:
-        """The command's idempotency key and payload fingerprint, as a request to the barrier."""
+        """The command's idempotency key and payload hash, which are recorded to detect duplicates."""
         ...
 
 
 class ParticipantCommand(msgspec.Struct, Generic[E_co], frozen=True):
-    """A participant command: a claim for the idempotency barrier, and the service-specific effect to apply."""
+    """A command for a saga participant: its idempotency key and payload hash, and the business change to apply."""
 
     claim_request: BarrierClaimRequest
     effect: E_co
@@ -34,9 +34,9 @@ class ParticipantCommand(msgspec.Struct, Generic[E_co], frozen=True):
 def build_claim_request(
     key: BarrierKey, payload: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> BarrierClaimRequest:
-    """Build the barrier claim for a command, with the SHA-256 hash of `payload` as its fingerprint.
+    """Build the request that records a command's idempotency key, with the SHA-256 hash of its payload.
 
-    The fingerprint distinguishes a duplicate from a different request with the same key.
+    The hash distinguishes a duplicate from a different request with the same key.
 
     Raises:
         InvalidRequestError: If the transaction id or the step is malformed, or the id is too long for a prepare.
@@ -61,5 +61,5 @@ def get_transaction_id(command: IdempotentCommand) -> str:
 
 
 def batch_key(command: IdempotentCommand) -> tuple[str, str]:
-    """Return the (transaction id, step) of a command. Commands with the same key never share a batch."""
+    """Return a command's (transaction id, step), the key by which the batcher keeps related commands apart."""
     return command.claim_request.key.transaction_id, command.claim_request.key.step

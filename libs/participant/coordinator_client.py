@@ -42,7 +42,7 @@ class CoordinatorClient:
         return [parse_outcome(value) for value in response.outcomes]
 
     async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
-        """Return the given transaction ids that the coordinator reports as finished."""
+        """Ask the coordinator which of a list of distributed transactions have finished, and return their ids."""
         request = coordination_pb2.ListEndedRequest(transaction_ids=transaction_ids)
         response = await self._peer.read(self._stub.ListEnded, request, LIST_ENDED_TIMEOUT_SECONDS)
         return tuple(response.transaction_ids)

@@ -1,6 +1,7 @@
-"""The coordinator's side of the termination protocol, which resolves expired holds and prepares.
+"""The coordinator's decisions for participants that ask about an expired reservation or prepared transaction.
 
-A decision is always committed before a participant learns it. See docs/coordination.md.
+This is the coordinator's side of the termination protocol. A decision is always committed before a participant learns
+it. See docs/coordination.md.
 """
 
 import asyncio
@@ -14,7 +15,10 @@ class DecisionLog(Protocol):
     """The interface of the durable record of a coordinator's decisions to confirm or cancel transactions."""
 
     async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
-        """Return the committed outcome of each transaction, or None if its record cannot be read."""
+        """Return the coordinator's stored decision for each transaction: confirm, cancel or undecided.
+
+        The value is None if the transaction's record cannot be read.
+        """
         ...
 
     async def cancel(self, transaction_id: str) -> None:
@@ -26,7 +30,10 @@ DecisionPolicy = Callable[[DecisionLog, Sequence[str]], Awaitable[Mapping[str, T
 
 
 async def cancel_durably(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
-    """Try to cancel undecided transactions, and return the outcomes that are committed afterwards."""
+    """Try to store a decision to cancel each distributed transaction, then return the decisions that are stored.
+
+    A concurrent decision to confirm may win.
+    """
     async with asyncio.TaskGroup() as group:
         for transaction_id in transaction_ids:
             group.create_task(log.cancel(transaction_id))

@@ -81,7 +81,10 @@ async def execute_batch(commands: Sequence[Any], execute: CommandExecutor[R], re
 
 
 async def execute_command(command: Any, execute: CommandExecutor[R], result_type: Callable[..., R]) -> R:
-    """Execute one gRPC command and return its result message. An error becomes a rejection or a fault."""
+    """Execute one saga command received over gRPC, and return its protobuf result.
+
+    An error is returned in the result, as a rejection (final) or a fault (retriable), and is not raised.
+    """
     try:
         return await _execute_traced(command, execute)
     except Exception as error:  # noqa: BLE001  # One command's error must not fail the rest of its batch.
@@ -94,9 +97,9 @@ async def execute_command(command: Any, execute: CommandExecutor[R], result_type
 
 
 def parse_options(context: participant_pb2.CommandContext, now: float) -> CommandOptions:
-    """Convert a protobuf command context to `CommandOptions`.
+    """Read a saga command's mode, lease, deadline and lock option from its protobuf context.
 
-    `now` is the arrival time on this process's monotonic clock. Only an action gets a deadline.
+    `now` is the arrival time on this process's monotonic clock. Confirms and compensations get no deadline.
     """
     has_deadline = context.operation == participant_pb2.OPERATION_DO and context.time_left_ms > 0
     deadline = Deadline.after(context.time_left_ms / 1000, now) if has_deadline else None
@@ -123,14 +126,14 @@ async def _execute_traced(command: Any, execute: CommandExecutor[R]) -> R:
 
 
 def _trace_context(context: participant_pb2.CommandContext) -> Context:
-    """Return the command's own trace context, or that of the call if the command has none."""
+    """Return the trace context that a saga command carries, or that of the gRPC call if it carries none."""
     if not context.traceparent:
         return get_current()
     return restore_context(context.traceparent, context.tracestate, context.baggage)
 
 
 def _request_context(context: participant_pb2.CommandContext, options: CommandOptions) -> RequestContext:
-    """Build the request context of one command.
+    """Build the request context (priority, deadline and attempt number) under which one saga command runs.
 
     Confirms and compensations have critical priority and no deadline, because they must run however late they are.
     """

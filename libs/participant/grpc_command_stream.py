@@ -62,7 +62,7 @@ class CommandStreamHandler(Generic[R]):
         self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
 
     async def serve(self, requests: AsyncIterable[Any], context: Any) -> None:
-        """Serve one command stream until the client has closed it and every result is written.
+        """Execute the saga commands of one gRPC stream, until the client has closed it and every result is sent.
 
         Raises:
             InvalidRequestError: If a message has too many commands or an invalid sequence number.
@@ -114,7 +114,7 @@ class CommandStreamHandler(Generic[R]):
 
 
 class _StreamResponseWriter:
-    """The buffer of one stream's unsent results, which combines the ready ones into one response message."""
+    """The buffer of a gRPC stream's unsent command results, which sends the ready ones in one response message."""
 
     def __init__(
         self, write: Callable[[Any], Awaitable[None]], response_type: Callable[..., Any], clock: Clock
@@ -131,7 +131,7 @@ class _StreamResponseWriter:
         self._is_closed = False
 
     async def reserve(self, count: int) -> None:
-        """Wait until the stream is below its limit of commands in flight, then count `count` more."""
+        """Wait until a gRPC stream is below its limit of commands in flight, then add `count` to those in flight."""
         while self._in_flight >= IN_FLIGHT_MAX:
             self._has_capacity.clear()
             await self._has_capacity.wait()

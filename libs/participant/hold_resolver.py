@@ -29,7 +29,7 @@ ApplyOutcome = Callable[[str, TransactionOutcome], Awaitable[None]]
 
 
 class ExpiredHoldResolver:
-    """A background task that asks the coordinator for the outcome of expired holds, and applies it.
+    """A background task that confirms or cancels expired reservations (holds), as the coordinator decides.
 
     Use one resolver for holds and another for prepared transactions. Finishing a hold may wait for a row that a
     prepared transaction has locked, and must not delay the resolution of that transaction.
@@ -50,7 +50,7 @@ class ExpiredHoldResolver:
         self._interval_seconds = interval_seconds
 
     async def run(self) -> None:
-        """Poll for expired holds until cancelled, with exponential backoff after a failure."""
+        """Resolve expired reservations periodically until cancelled, with exponential backoff after a failure."""
         failures = 0
         while True:
             try:
@@ -65,7 +65,10 @@ class ExpiredHoldResolver:
             await self._clock.sleep(delay_seconds)
 
     async def poll(self) -> int:
-        """Resolve one batch of expired holds, and return the number that the coordinator has decided.
+        """Ask the coordinator about one batch of expired reservations, and confirm or cancel each as it decides.
+
+        Returns:
+            The number of transactions that the coordinator has decided.
 
         Raises:
             UnavailableError: If the database or the coordinator is unavailable.
@@ -88,7 +91,7 @@ class ExpiredHoldResolver:
         return len(decided)
 
     async def _resolve_one(self, transaction_id: str, outcome: TransactionOutcome) -> None:
-        """Apply the coordinator's outcome to one transaction, and log an error so that the others continue."""
+        """Confirm or cancel one expired reservation as the coordinator decided. An error is logged, not raised."""
         extra = {"transaction_id": transaction_id, "outcome": outcome.value}
         try:
             await self._apply_outcome(transaction_id, outcome)

@@ -22,7 +22,9 @@ class IdempotencyKeyStore:
         self._units = units
 
     async def bind(self, key: str, operation: str, request: Any) -> None:
-        """Bind an idempotency key to a request, within the scope of one operation.
+        """Record which request an idempotency key belongs to, so that reusing the key for another request fails.
+
+        Keys are separate for each `operation`.
 
         Raises:
             IdempotencyKeyReusedError: If the key is already bound to a different request.

@@ -1,6 +1,6 @@
 """Idempotent execution of a batch of commands in one database transaction (group commit).
 
-The handler claims all keys in the barrier, applies the new commands, and stores their results. See ADR 7.
+The handler records all idempotency keys, applies the new commands, and stores their results. See ADR 7.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -54,7 +54,7 @@ class IdempotentBatchHandler(Generic[U, C, D]):
         self._empty_result = StoredResult(empty_result)
 
     async def execute(self, commands: Sequence[C]) -> Sequence[D | DockyardError]:
-        """Execute a batch of commands in a new transaction, and return a result or error for each, in order."""
+        """Execute a batch of commands idempotently in a new transaction, and return results or errors in order."""
         async with self.units.open() as unit:
             return await self.execute_in_unit(unit, commands)
 
@@ -69,11 +69,11 @@ class IdempotentBatchHandler(Generic[U, C, D]):
     async def execute_in_transaction(
         self, connection: Connection, commands: Sequence[C]
     ) -> Sequence[D | DockyardError]:
-        """Execute a batch of commands in the caller's transaction, and return a result or error for each."""
+        """Execute a batch of commands idempotently in the caller's transaction, and return each result or error."""
         return await self.execute_in_unit(self.units.from_connection(connection), commands)
 
     async def execute_in_unit(self, unit: U, commands: Sequence[C]) -> list[D | DockyardError]:
-        """Execute a batch of commands in an open unit of work, and return a result or error for each."""
+        """Execute a batch of commands idempotently in an open unit of work, and return each result or error."""
         return [to_outcome(result) for _, result in await self._claim_and_apply(unit, commands)]
 
     async def vote(self, unit: U, command: C) -> tuple[D | DockyardError, bool]:

@@ -1,4 +1,4 @@
-"""The PostgreSQL idempotency barrier: the table `barrier` in the participant's own database.
+"""The PostgreSQL idempotency barrier, which detects duplicate commands with a table in the service's database.
 
 `libs.participant.barrier` describes the algorithm. See docs/patterns.md.
 """
@@ -49,7 +49,7 @@ BARRIER_DDL = (
 
 
 def may_be_purged_sql(transaction_id: str) -> str:
-    """Return an SQL condition that is true if barrier rows of a transaction may have been purged.
+    """Return an SQL condition that is true if a transaction's idempotency records may have been purged.
 
     `transaction_id` is a column or a bind parameter. It is inserted without escaping.
     """
@@ -103,13 +103,15 @@ DELETE_CLAIMS = text(
 
 
 class PostgresBarrier:
-    """An idempotency barrier that reads and writes its rows in the caller's PostgreSQL transaction."""
+    """A store of idempotency records that detects duplicate commands within the caller's PostgreSQL transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
     async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
-        """Claim the idempotency keys of a batch of commands, and return one result per request, in order.
+        """Record the idempotency keys of a batch of commands, and classify each in order (new, duplicate, etc.).
+
+        A compensation also records the key of its action, which blocks that action if it has not run yet.
 
         Raises:
             UnavailableError: If a purge deleted a row between the insert and the read. The caller can retry.
@@ -142,18 +144,21 @@ class PostgresBarrier:
         ]
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
-        """Store the encoded results of claimed commands in their barrier rows."""
+        """Store the encoded results of commands in their idempotency records, to return to duplicates."""
         if results:
             columns = _key_columns([key for key, _ in results])
             await self._connection.execute(STORE_RESULTS, {**columns, "results": [result for _, result in results]})
 
     async def release(self, keys: Sequence[BarrierKey]) -> None:
-        """Delete the barrier rows of commands that were claimed but not applied."""
+        """Delete the idempotency records of commands that were not applied, so that a retry can run."""
         if keys:
             await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))
 
     async def _insert(self, new_rows: Sequence[tuple[BarrierClaimRequest, Operation]]) -> dict[BarrierKey, bool]:
-        """Insert barrier rows, and map each new key to whether its transaction may have been purged."""
+        """Insert the idempotency records that do not exist yet, and return their keys.
+
+        Each key maps to whether older records of its transaction may have been purged.
+        """
         rows = await self._connection.execute(INSERT_CLAIMS, _columns(new_rows))
         return {
             BarrierKey(transaction_id, step, Operation(operation)): may_be_purged

@@ -26,7 +26,7 @@ PrepareWork = Callable[[Connection, C, bool], Awaitable[tuple[R | DockyardError,
 
 @dataclass(frozen=True, slots=True)
 class _PrepareRequest(Generic[C]):
-    """A queued prepare command, with the time after which the coordinator no longer waits for its vote."""
+    """A queued two-phase commit prepare, with the time after which the coordinator no longer waits for its vote."""
 
     command: C
     deadline_at: float
@@ -81,10 +81,12 @@ class TwoPhasePrepareManager(Generic[C, R]):
         )
 
     async def prepare(self, command: C, deadline_at: float = math.inf) -> R:
-        """Apply a command in a prepared transaction, and return its result as a yes vote.
+        """Apply a command in a prepared transaction (phase one of two-phase commit), and return its result.
+
+        Returning is a vote to commit.
 
         Raises:
-            RejectedError: If the vote is no.
+            RejectedError: If the command is rejected, which is a vote to abort.
             UnavailableError: If this attempt prepared nothing, for example because `deadline_at` has passed.
             InDoubtError: If the transaction may have been prepared. It is safe to retry.
         """
@@ -95,14 +97,14 @@ class TwoPhasePrepareManager(Generic[C, R]):
         await self._prepared.require_support()
 
     async def commit(self, transaction_id: str) -> bool:
-        """Commit a prepared transaction. Return False if none is prepared under this id.
+        """Commit a prepared transaction (two-phase commit). Return False if none is prepared under `transaction_id`.
 
         After `UnavailableError` or `InDoubtError` it is safe to retry.
         """
         return await self._prepared.commit(transaction_id)
 
     async def roll_back(self, transaction_id: str, *, wait_for_locks: bool = True) -> bool:
-        """Roll back a prepared transaction. Return False if none is prepared under this id.
+        """Roll back a prepared transaction (two-phase commit). Return False if `transaction_id` has none.
 
         If this process is still preparing the transaction, the rollback waits for that first. After `UnavailableError`
         or `InDoubtError` it is safe to retry.
@@ -118,7 +120,7 @@ class TwoPhasePrepareManager(Generic[C, R]):
         return await self._prepared.roll_back(transaction_id)
 
     async def drain(self) -> None:
-        """Stop accepting prepares, and wait for those that are queued or running."""
+        """Stop accepting two-phase commit prepare requests, and wait for those that are queued or running."""
         await self._batcher.drain()
 
     async def _prepare_each(
@@ -143,10 +145,11 @@ class TwoPhasePrepareManager(Generic[C, R]):
     async def _vote(
         self, connection: Connection, request: _PrepareRequest[C], wait_for_locks: bool
     ) -> tuple[R | DockyardError, bool]:
-        """Apply a prepare's command and return its vote, or raise `UnavailableError` if the deadline has passed.
+        """Apply the command of a two-phase commit prepare, and return its result and whether it votes to commit.
 
-        A yes vote that the coordinator never receives would keep its rows locked. The deadline is checked only before
-        PREPARE TRANSACTION: after that, another replica may already have answered a retry with yes.
+        A locked row raises `LockTimeoutError`. A passed deadline raises `UnavailableError`, because a yes vote that the
+        coordinator never receives would keep its rows locked. The deadline is checked only before PREPARE TRANSACTION:
+        after that, another replica may already have answered a retry with yes.
         """
         result, votes_yes = await self._work(connection, request.command, wait_for_locks)
         if isinstance(result, LockTimeoutError):
@@ -156,5 +159,8 @@ class TwoPhasePrepareManager(Generic[C, R]):
         return result, votes_yes
 
     def _lock_timeout_ms(self, request: _PrepareRequest[C]) -> int:
-        """Return a lock timeout that ends by the prepare's deadline. It is at least 1 ms, because 0 disables it."""
+        """Return the lock timeout in milliseconds for a two-phase commit prepare, capped by the prepare's deadline.
+
+        It is at least 1, because 0 disables the timeout.
+        """
         return max(1, round(min(LOCK_TIMEOUT_MS, 1000 * (request.deadline_at - self._monotonic()))))

@@ -115,7 +115,7 @@ class PreparedTransactionStore:
         return result
 
     async def commit(self, transaction_id: str) -> bool:
-        """Run COMMIT PREPARED for a transaction. Return False if none is prepared under this id.
+        """Run COMMIT PREPARED for a transaction. Return False if none is prepared under `transaction_id`.
 
         After `UnavailableError` or `InDoubtError` it is safe to retry.
         """
@@ -125,7 +125,7 @@ class PreparedTransactionStore:
         return existed
 
     async def roll_back(self, transaction_id: str) -> bool:
-        """Run ROLLBACK PREPARED for a transaction. Return False if none is prepared under this id.
+        """Run ROLLBACK PREPARED for a transaction. Return False if none is prepared under `transaction_id`.
 
         After `UnavailableError` or `InDoubtError` it is safe to retry.
         """

@@ -1,4 +1,4 @@
-"""The read-only queries that every participant has: audit trails and expired holds."""
+"""The read-only queries that every saga participant has: transaction audit trails and expired reservations."""
 
 from collections.abc import Mapping, Sequence
 
@@ -66,13 +66,13 @@ class ParticipantQueries:
         self._prepared = prepared
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the audit trail of a transaction. The trail of an unknown transaction is empty."""
+        """Return what this service did for a distributed transaction (its audit trail), empty if the id is unknown."""
         gid = "" if self._prepared is None else self._prepared.gid(transaction_id)
         async with self._database.read() as connection:
             return await read_trail(connection, transaction_id, self._labels, gid)
 
     async def list_expired_holds(self, limit: int) -> Sequence[str]:
-        """Return the ids of up to `limit` transactions whose hold has expired, longest expired first."""
+        """Return the ids of up to `limit` transactions whose reservation has expired, longest expired first."""
         async with self._database.read() as connection:
             rows = await connection.execute(self._holds.oldest, {"limit": limit})
         return [transaction_id for transaction_id, is_overdue in rows if is_overdue]

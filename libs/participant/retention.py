@@ -99,10 +99,10 @@ def idempotency_key_purge(
 def barrier_purge(
     database: Database, coordinator: FinishedTransactionLookup, retention_days: float, clock: Clock
 ) -> PurgeSteps:
-    """Create the purge job that deletes the barrier rows of finished orders after the retention period.
+    """Create the purge job that deletes the idempotency records of finished orders after the retention period.
 
-    The job asks the coordinator which orders have finished. It advances the purge watermark before it deletes their
-    rows, so that the barrier rejects late actions for them.
+    The job asks the coordinator which orders have finished. Before it deletes their records, it advances the purge
+    watermark (the highest purged id), so that late commands for those orders are rejected.
     """
     seconds = retention_days * SECONDS_PER_DAY
 

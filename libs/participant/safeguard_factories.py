@@ -25,7 +25,7 @@ class SafeguardFactories:
     """
 
     barrier: Callable[[Connection], Barrier] = PostgresBarrier
-    """Creates a transaction's barrier, which makes commands idempotent."""
+    """Creates the store that detects duplicate commands (the idempotency barrier) for a database transaction."""
 
     inbox: Callable[[Connection, str], Inbox] = Inbox
     """Creates a consumer group's inbox, which drops duplicate messages."""
@@ -37,7 +37,7 @@ class SafeguardFactories:
     """Replaces the rate limiter that the service would build from its settings."""
 
     decide: DecisionPolicy = cancel_durably
-    """Decides the undecided transactions that a participant asks the coordinator about."""
+    """Decides, in the coordinator, the undecided transactions that a participant asks about. The default cancels."""
 
     breaker: Callable[[str, BreakerConfig | None, Clock], CircuitBreaker] = CircuitBreaker
     """Creates the circuit breaker for a dependency."""
@@ -48,7 +48,10 @@ class SafeguardFactories:
     def call_policy(
         self, peer: str, clock: Clock, config: BreakerConfig | None = None, calls_max: int = CONCURRENT_CALLS_MAX
     ) -> CallPolicy:
-        """Create the policy for calls to a dependency, with this circuit breaker and retry budget."""
+        """Create the resilience policy for calls to one dependency, with a new circuit breaker and retry budget.
+
+        `peer` names the dependency, `config` tunes the breaker, and `calls_max` limits the concurrent calls.
+        """
         breaker, budget = self.breaker(peer, config, clock), self.retry_budget(clock)
         return CallPolicy(peer, clock, breaker=breaker, budget=budget, calls_max=calls_max)
 

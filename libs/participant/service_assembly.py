@@ -95,11 +95,11 @@ class ParticipantResources(Generic[S]):
 
     @property
     def lease_ms(self) -> int:
-        """The default lease of a hold in milliseconds, after which the participant queries the coordinator."""
+        """The default milliseconds that a reservation lasts before the service asks the coordinator for its outcome."""
         return int(self.settings.hold_lease_seconds * 1000)
 
     def create_unit_factory(self, build_unit: UnitOfWorkBuilder[U]) -> UnitOfWorkFactory[U]:
-        """Create a unit of work factory that uses the service's connection pools, barrier and outbox relay."""
+        """Create a factory for units of work that use the service's pools, idempotency records and outbox relay."""
         return UnitOfWorkFactory(
             self.name, self.database, self.short_lock_database, build_unit, self.wake_relay, self.safeguards.barrier
         )
@@ -129,10 +129,11 @@ class ParticipantResources(Generic[S]):
         make_completion: CompletionFactory[C],
         replay_result: Callable[[C], R],
     ) -> CommandDispatcher[C, R]:
-        """Create the command dispatcher for a service that applies each command in one database transaction.
+        """Create the dispatcher that executes a service's saga commands in batched database transactions.
 
-        Commands other than prepares go through one batcher, so that this process's ordinary batches never compete for a
-        row. A quarter of the pool's connections may wait for locked rows, in addition to those used by prepares.
+        Its queues are registered to drain at shutdown. Commands other than two-phase commit prepares go through one
+        batcher, so that this process's ordinary batches never compete for a row. A quarter of the pool's connections
+        may wait for locked rows, in addition to those used by prepares.
         """
         prepare_manager = self.create_prepare_manager(handler.units, handler.vote, replay_result)
         batcher: Batcher[C, R] = Batcher(
@@ -176,7 +177,7 @@ class EventHandler(Protocol):
         ...
 
     def should_handle(self, delivery: DeliveredEvent) -> bool:
-        """Return whether a delivered event is relevant to this handler."""
+        """Return whether the event handler should process a delivered event, or else let the consumer skip it."""
         ...
 
     async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit | None:
@@ -185,15 +186,18 @@ class EventHandler(Protocol):
 
 
 class MaintenanceQueries(Protocol):
-    """The queries that a participant provides for the background tasks that purge keys and resolve holds."""
+    """The interface of the queries that a service needs to purge idempotency keys and find expired reservations."""
 
     @property
     def no_effect_condition(self) -> str:
-        """An SQL condition that is true for a `barrier` row whose transaction left no business record."""
+        """An SQL condition that is true for an idempotency record whose transaction left no business record.
+
+        Only such records of clients' idempotency keys are purged. The condition refers to the `barrier` table.
+        """
         ...
 
     async def list_expired_holds(self, limit: int) -> Sequence[str]:
-        """Return the ids of up to `limit` transactions whose hold has expired, longest expired first."""
+        """Return the ids of up to `limit` transactions whose reservation has expired, longest expired first."""
         ...
 
 
@@ -202,7 +206,7 @@ class ParticipantComponents(Protocol):
 
     @property
     def application(self) -> Any:
-        """The application service that the participant's HTTP routes call."""
+        """The service's application layer (its use cases), which its HTTP routes call."""
         ...
 
     @property
@@ -212,7 +216,7 @@ class ParticipantComponents(Protocol):
 
     @property
     def queries(self) -> MaintenanceQueries:
-        """The queries for purging idempotency keys and finding expired holds."""
+        """The service's database queries for purging idempotency keys and finding expired reservations."""
         ...
 
     @property
@@ -257,7 +261,7 @@ class ParticipantDefinition(Generic[S, P]):
 
     @property
     def process(self) -> ServiceDefinition[S]:
-        """The `ServiceDefinition` that runs this participant as a process."""
+        """The definition (name, settings, migrations and builder) from which the service's process is started."""
         return ServiceDefinition(self.name, self.settings, self.migrations, self.build)
 
     @asynccontextmanager
@@ -364,7 +368,11 @@ def _consumer_tasks(
 def _coordinator_tasks(
     resources: ParticipantResources[S], service: ParticipantComponents, order_client: GrpcServiceClient
 ) -> list[BackgroundTask]:
-    """Create the tasks that query the coordinator: resolvers for prepares and holds, and the barrier purge."""
+    """Create the background tasks of a service that depend on the transaction coordinator.
+
+    They resolve overdue prepared transactions and expired reservations, and purge the idempotency records of finished
+    orders.
+    """
     settings, coordinator = resources.settings, CoordinatorClient(order_client)
     purge_steps = barrier_purge(
         resources.database, coordinator, settings.transaction_history_retention_days, resources.clock

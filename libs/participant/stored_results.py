@@ -1,4 +1,4 @@
-"""The command results that the idempotency barrier stores, and the rules for storing and replaying them."""
+"""The command results that are stored with idempotency keys, and the rules for storing and replaying them."""
 
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
@@ -22,7 +22,7 @@ D_co = TypeVar("D_co", covariant=True)
 
 
 class StoredResult(msgspec.Struct, Generic[D_co], frozen=True):
-    """A command's result as the idempotency barrier stores it: a success or a rejection.
+    """A command's success or rejection, as it is stored with its idempotency key and replayed to duplicates.
 
     `done` holds the value of a success. If it is None, the other fields describe the rejection.
     """
@@ -34,7 +34,7 @@ class StoredResult(msgspec.Struct, Generic[D_co], frozen=True):
 
 
 def rejection_result(error: RejectedError) -> StoredResult[Any]:
-    """Convert a `RejectedError` to a result that the idempotency barrier can store."""
+    """Convert a `RejectedError` to a result that can be stored with an idempotency key and replayed."""
     return StoredResult(None, error.code, error.message, dict(error.details))
 
 
@@ -50,16 +50,16 @@ def to_outcome(result: StoredResult[D] | DockyardError) -> D | DockyardError:
 
 
 def should_store(claim: BarrierVerdict, result: object) -> bool:
-    """Return whether the barrier must store a command's result: it is new, and a success or a rejection."""
+    """Return whether to store a command's result with its idempotency key: only a new success or rejection."""
     return isinstance(claim, FirstAttemptVerdict | EmptyCompensationVerdict | InProgressVerdict) and isinstance(
         result, StoredResult
     )
 
 
 def should_release_claim(claim: BarrierVerdict, result: object) -> bool:
-    """Return whether a new barrier claim must be deleted because its command failed without a result.
+    """Return whether to delete a newly recorded idempotency key, because its command failed without a result.
 
-    If the claim stayed, two concurrent retries would both find it in progress, and both would apply the command.
+    If the key stayed, two concurrent retries would both find it in progress, and both would apply the command.
     """
     return isinstance(claim, FirstAttemptVerdict) and isinstance(result, DockyardError)
 
@@ -72,9 +72,10 @@ def key_reused_error() -> IdempotencyKeyReusedError:
 def result_from_claim(
     claim: BarrierVerdict, decode: Callable[[bytes], StoredResult[D]], empty_result: StoredResult[D]
 ) -> StoredResult[D] | DockyardError | None:
-    """Return the response that a barrier claim already determines, or None if the command must be applied.
+    """Return the response that a command's idempotency check already determines, or None if it must be applied.
 
-    `empty_result` is the response to a compensation whose action never ran or was rejected.
+    A duplicate gets its stored result. A reused key, an expired transaction or an action that arrived after its
+    compensation gets an error. A compensation whose action never ran or was rejected gets `empty_result`.
     """
     match claim:
         case DuplicateVerdict(result=stored):

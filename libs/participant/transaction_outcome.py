@@ -14,10 +14,10 @@ class TransactionOutcome(StrEnum):
 
 
 class OutcomeResolver(Protocol):
-    """The interface through which a participant gets the final outcome of an expired hold or prepare."""
+    """The interface for asking the coordinator to decide an expired reservation or prepared transaction."""
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
-        """Return the outcome of each transaction in order, cancelling those that are still undecided.
+        """Return the coordinator's decision for each transaction in order. It cancels those that are undecided.
 
         The decision to cancel is durable before it is returned. `UNDECIDED` means that no decision could be made now.
 
@@ -32,9 +32,9 @@ class FinishedTransactionLookup(Protocol):
     """The interface for checking that transactions have finished before their records are purged."""
 
     async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
-        """Return the given transactions that have finished and will send no more actions or compensations.
+        """Return the ids, among `transaction_ids`, of the distributed transactions that have finished.
 
-        The query has no side effects.
+        The coordinator sends no more commands for them. The query has no side effects.
 
         Raises:
             UnavailableError: If the coordinator is unavailable.

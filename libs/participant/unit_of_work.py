@@ -33,7 +33,7 @@ UnitOfWorkBuilder = Callable[[Connection, Barrier, bool], U]
 
 
 def commit_failpoints(name: str) -> tuple[str, str]:
-    """Return the names of the failpoints before and after a service's database commits."""
+    """Return the names of the failpoints (fault injection hooks) before and after a service's database commits."""
     return f"{name}.commit.before", f"{name}.commit.after"
 
 

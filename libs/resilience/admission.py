@@ -66,7 +66,7 @@ class AdmissionController:
 
     @property
     def is_overloaded(self) -> bool:
-        """True if work was rejected for lack of capacity in the last `OVERLOAD_WINDOW_SECONDS`."""
+        """True if admission control rejected work for lack of capacity in the last `OVERLOAD_WINDOW_SECONDS`."""
         return self._clock.monotonic() < self._overloaded_until
 
     def check(self) -> None:
@@ -82,7 +82,7 @@ class AdmissionController:
             raise self._record_rejection()
 
     async def acquire(self, key: Hashable) -> None:
-        """Acquire a concurrency slot for the work with this unique key, waiting in the queue if none is free.
+        """Acquire a concurrency slot for a piece of work under a unique key, waiting in the queue if none is free.
 
         Raises:
             OverloadedError: If accepted work lags too far, the queue is full, or no slot became free in time.

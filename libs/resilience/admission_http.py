@@ -80,7 +80,7 @@ async def client_address(request: Request) -> str:
 def rate_limit(
     policy: str | RateLimitPolicy, *, key: Callable[..., Awaitable[str] | str] = client_address
 ) -> Dependency:
-    """Create a dependency that limits requests per client, and reports the remaining quota in `RateLimit` headers.
+    """Create a FastAPI dependency that rate-limits each client and reports its quota in `RateLimit` headers.
 
     The application needs `add_admission_control`. As with any FastAPI dependency, the headers are not added to a
     `Response` object that a route returns itself.

@@ -29,7 +29,7 @@ class Backpressure:
         self._rejected_counter = metrics.REQUESTS_REJECTED.labels(name)
 
     def check(self) -> None:
-        """Raise `OverloadedError` if any backlog lags too far. The error names the one that lags most."""
+        """Raise `OverloadedError` if any backlog of accepted work is older than its limit, naming the oldest."""
         lags = self._lag_seconds
         lagging = [(lags[name], name) for name, limit in self._lag_seconds_max.items() if lags.get(name, 0.0) > limit]
         if lagging:

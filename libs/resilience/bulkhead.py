@@ -13,7 +13,7 @@ WAITING_MAX = 4096
 
 
 class Bulkhead:
-    """An async context manager that admits `calls_max` concurrent calls and queues up to `waiting_max` more.
+    """A bulkhead: an async context manager that limits concurrent calls to one dependency and queues the rest.
 
     Raises:
         OverloadedError: On entry, if the queue is full or a sheddable request would have to wait.

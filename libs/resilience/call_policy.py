@@ -54,7 +54,7 @@ class CallPolicy:
         self._command_hedger = RequestHedger(self._clock, self._budget, COMMAND_HEDGE_DELAY_SECONDS)
 
     async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
-        """Run `work` once, through the bulkhead and the circuit breaker. A critical request bypasses both.
+        """Call a dependency once, through the bulkhead and the circuit breaker. A critical request bypasses both.
 
         Raises:
             UnavailableError: If the breaker is open or the bulkhead is full. `work` did not run.

@@ -102,7 +102,7 @@ class CircuitBreaker:
             raise self._open_error()
 
     async def call(self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
-        """Run `work` through the circuit breaker, record its outcome and return its result.
+        """Call a dependency through the circuit breaker, record success or failure, and return the call's result.
 
         Args:
             work: Makes one call to the dependency.
@@ -185,7 +185,7 @@ class _CallOutcomeWindow:
 
 
 class _BreakerStateListener(pybreaker.CircuitBreakerListener):
-    """A circuit breaker listener that updates the gauge and, on opening, records the time and clears the window."""
+    """A pybreaker listener that reports state changes as a metric and, on opening, resets the failure history."""
 
     def __init__(self, peer: str, clock: Clock, window: _CallOutcomeWindow) -> None:
         self._gauge = metrics.BREAKER_OPEN.labels(peer)

@@ -75,7 +75,7 @@ class AdaptiveConcurrencyLimit:
         return self._started_at.keys()
 
     def has_free_slot(self) -> bool:
-        """Return whether the concurrency limit allows more work to start. Reaching the limit lets it grow later."""
+        """Return whether the concurrency limit allows more work to start, after freeing the slots of overdue work."""
         self._expire_slots()
         self._window.limit_reached |= len(self._started_at) >= int(self._limit)
         return len(self._started_at) < self.limit

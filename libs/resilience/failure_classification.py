@@ -31,7 +31,7 @@ def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError |
 
 
 def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:
-    """Return the transient failure for an HTTP response with status 408, 425, 429 or 5xx, or None for any other."""
+    """Return the retryable error for an HTTP response with status 408, 425, 429 or 5xx, or None for any other."""
     error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
     if error_type is None:
         return None

@@ -44,7 +44,7 @@ class RateLimitPolicy:
 
     @property
     def interval_us(self) -> int:
-        """The time in which the quota for one request is restored, in microseconds."""
+        """The time in which a rate-limited client regains the quota for one request, in microseconds."""
         return max(self.window_us // self.quota, 1)
 
 
@@ -72,7 +72,7 @@ class RateLimitDecision:
 
     @property
     def reset_us(self) -> int:
-        """The time until the whole quota is available again, in microseconds."""
+        """The time until the client's whole rate limit quota is available again, in microseconds."""
         return self.ahead_us + (self.policy.interval_us if self.allowed else 0)
 
     @property
@@ -90,7 +90,7 @@ class RateLimitDecision:
         }
 
     def raise_if_denied(self) -> None:
-        """Raise `RateLimitedError`, with the retry delay and the headers, unless the request is allowed."""
+        """Raise `RateLimitedError`, with the retry delay and `RateLimit` headers, if the request exceeds the limit."""
         if not self.allowed:
             raise RateLimitedError(
                 f"rate limit exceeded: at most {self.policy.quota} requests in {self.policy.window_seconds} s",

@@ -1,4 +1,4 @@
-"""The gRPC client for another service of this platform."""
+"""A gRPC client for calls to another service, with timeouts and, for reads, retries and a circuit breaker."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Self, TypeVar
@@ -15,7 +15,7 @@ _monotonic = SystemClock().monotonic
 
 
 class GrpcServiceClient:
-    """A gRPC channel and the policy for all calls over it. Closes the channel when used as a context manager.
+    """A gRPC client for one service, with its channel, retry policy and circuit breaker. Closes the channel on exit.
 
     Args:
         name: The service's name in errors and metrics.
@@ -42,7 +42,7 @@ class GrpcServiceClient:
         await self._channel.close()
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
-        """Create a gRPC stub on this client's channel. Pass the stub's methods to `read` or `send`."""
+        """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
         return stub_class(self._channel)
 
     async def read(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
@@ -53,5 +53,5 @@ class GrpcServiceClient:
         )
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
-        """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
+        """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release held stock."""
         return await call_unary(method, request, timeout_seconds)

@@ -26,7 +26,7 @@ class RequestHedger:
 
     Args:
         clock: Measures latencies.
-        budget: Pays for each second call.
+        budget: The retry budget. Each second call takes one retry from it, and is skipped if none is left.
         delay_seconds_min: The lower bound of the delay. If it is 0, the first `SAMPLES_MIN` calls are not hedged.
     """
 

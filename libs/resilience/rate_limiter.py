@@ -48,7 +48,7 @@ class RateLimiter(Protocol):
     """The interface of a rate limiter, which tracks how much of its quota each client has used."""
 
     async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
-        """Count one request against the client's quota. A denied request uses no quota."""
+        """Count one request against a client's rate limit and return the decision. A denied one uses no quota."""
         ...
 
 
@@ -60,7 +60,7 @@ class LocalRateLimiter:
         self._arrivals_us: OrderedDict[tuple[str, str], int] = OrderedDict()
 
     async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
-        """Count one request against the client's quota in this process."""
+        """Count one request against a client's rate limit in this process's memory, and return the decision."""
         now_us, key = round(self._clock.monotonic() * MICROSECONDS_PER_SECOND), (policy.name, client)
         decision = decide(policy, self._arrivals_us.pop(key, now_us), now_us)
         self._arrivals_us[key] = now_us + decision.reset_us
@@ -79,7 +79,7 @@ async def open_rate_limiter(url: str, namespace: str, name: str, clock: Clock) -
 
 
 class RedisRateLimiter:
-    """A rate limiter shared by all processes with the same Redis and key prefix. Concurrent requests share one call."""
+    """A Redis rate limiter shared by all replicas that batches its checks and limits locally if Redis is down."""
 
     def __init__(self, redis: Redis, prefix: str, clock: Clock, timeout_seconds: float = REDIS_TIMEOUT_SECONDS) -> None:
         self._prefix = prefix
@@ -93,7 +93,7 @@ class RedisRateLimiter:
         )
 
     async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
-        """Count one request against the client's quota in Redis, or in this process while Redis is unavailable."""
+        """Count one request against a client's rate limit in Redis, or in this process while Redis is unavailable."""
         if self._clock.monotonic() >= self._fallback_until:
             try:
                 return await self._batcher.submit((policy, client))

@@ -34,7 +34,7 @@ async def call_with_retries(
     budget: RetryBudget | None = None,
     clock: Clock | None = None,
 ) -> R:
-    """Run `work` until it succeeds or no retry is allowed, and return its result or raise its last error.
+    """Run an async call, retrying transient failures with backoff, and return its result or raise its last error.
 
     Args:
         work: Makes one attempt.

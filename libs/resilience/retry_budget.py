@@ -25,11 +25,11 @@ class RetryBudget:
         self._updated_at = clock.monotonic()
 
     def deposit(self) -> None:
-        """Add a fraction of a retry to the budget, for a call's first attempt."""
+        """Add a fraction of a retry to the retry budget. Each call to the dependency does so on its first attempt."""
         self._deposited += RETRIES_PER_CALL
 
     def try_withdraw(self) -> bool:
-        """Take one retry from the budget, and return False if the budget is exhausted."""
+        """Take one retry from the retry budget and return True, or return False if the budget is exhausted."""
         now = self._clock.monotonic()
         earned = max(self._deposited, (now - self._updated_at) * RETRIES_PER_SECOND)
         self._balance = min(self._balance + earned, BALANCE_MAX)

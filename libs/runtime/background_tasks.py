@@ -127,7 +127,7 @@ def assign_task_names(tasks: Sequence[BackgroundTask]) -> Mapping[str, Backgroun
 
 
 def _find_error(error: BaseException, error_types: tuple[type[Exception], ...]) -> BaseException | None:
-    """Return the first exception of the given types, searching nested exception groups, or None."""
+    """Return `error` or its first nested exception that is one of `error_types`, or None if none matches."""
     if isinstance(error, error_types):
         return error
     if isinstance(error, BaseExceptionGroup):

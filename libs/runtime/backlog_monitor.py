@@ -1,4 +1,4 @@
-"""Periodic measurement of a service's unfinished work, exported as lag, backlog and parked-item metrics.
+"""Periodic measurement of a service's unfinished work, exported as metrics: its age, size and stuck items.
 
 See docs/observability.md.
 """
@@ -27,13 +27,13 @@ PREPARED_TRANSACTIONS_BACKLOG = text(
 
 
 class BacklogMonitor:
-    """A background task that runs backlog queries periodically and exports the results as metrics.
+    """A background task that periodically queries how much work is unfinished and exports that as metrics.
 
     While the database is unavailable, the reported lags keep growing.
 
     Args:
         database: The database to query.
-        queries: Queries with the same columns as `PREPARED_TRANSACTIONS_BACKLOG`.
+        queries: Each returns rows of component name, lag in seconds, unfinished items and items that need an operator.
         clock: Times the polls.
         interval_seconds: The poll interval while there is unfinished work. Otherwise it is `POLL_INTERVAL_SECONDS`.
     """
@@ -51,7 +51,7 @@ class BacklogMonitor:
         self._interval_seconds = interval_seconds
 
     async def run(self) -> None:
-        """Poll the backlog and update its metrics at regular intervals, until cancelled."""
+        """Measure the service's unfinished work and update the backlog metrics periodically, until cancelled."""
         while True:
             # An outage is not logged here: the components that need the database already report it.
             is_busy = True
@@ -62,7 +62,7 @@ class BacklogMonitor:
             await self._clock.sleep(seconds)
 
     async def poll(self) -> bool:
-        """Run the backlog queries once, update the metrics, and return True if any work is unfinished.
+        """Query the service's unfinished work once, update the backlog metrics, and return True if there is any.
 
         Raises:
             UnavailableError: If the database is unavailable.

@@ -71,7 +71,7 @@ class RowLockingQuery:
     async def lock_rows(
         self, connection: Connection, values: Mapping[str, Sequence[Any]], *, wait_for_locks: bool
     ) -> tuple[Sequence[Any], set[Any]]:
-        """Lock the selected rows, and return them with the keys of rows skipped because they were already locked.
+        """Lock the rows that a SELECT finds, and return them with the keys of rows that other transactions hold.
 
         With `wait_for_locks`, the query waits for other transactions and no row is skipped. The first array in `values`
         must have one element for each requested row.

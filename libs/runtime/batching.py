@@ -49,7 +49,7 @@ class BatchResultPendingError(InDoubtError):
 
 
 class _BatcherQueueEntry(Generic[C, R]):
-    """An item in a batcher's queue, with its result future and its scheduling state.
+    """One item waiting to be processed in a batch, with the future for its result and its scheduling state.
 
     Attributes:
         key: Items with the same key never run in the same batch or concurrently.
@@ -199,11 +199,11 @@ class Batcher(Generic[C, R]):
         self._enqueue(_BatcherQueueEntry(item, None), lazy=False)
 
     def recheck_linger(self) -> None:
-        """Make a batch that is waiting for more items evaluate its `linger` policy again."""
+        """Wake a batch that is waiting for more items, so that it decides again whether to start now."""
         self._wakeup.set()
 
     async def drain(self) -> None:
-        """Stop accepting items and wait until every item already in the batcher has its result."""
+        """Stop accepting items for batch processing, and wait until every item already accepted has its result."""
         self._closed = True
         self.recheck_linger()
         while self._queue or self._workers or self._pending_results:
@@ -362,7 +362,7 @@ class Batcher(Generic[C, R]):
                 self._resolve(entry, outcome)
 
     def _resolve_when_done(self, entry: _BatcherQueueEntry[C, R], outcome: "asyncio.Future[R | DockyardError]") -> None:
-        """Deliver an item's result to its caller when the `outcome` future completes, then release its key."""
+        """Give a batched item's late result to its caller once `outcome` completes, and let same-key items run."""
         entry.is_pending = True
         self._pending_results.add(outcome)
 
@@ -391,7 +391,7 @@ class Batcher(Generic[C, R]):
     def _move_to_blocked(
         self, entry: _BatcherQueueEntry[C, R], lock_error: LockTimeoutError, blocked_batcher: "Batcher[C, R]"
     ) -> None:
-        """Move an item that hit a locked row to the batcher that waits for locks.
+        """Move a batched item that hit a locked database row to a separate queue whose batches wait for locks.
 
         Later items with the same key are delayed until it finishes. If the row is unknown, the item gets its own batch.
         """

@@ -1,4 +1,4 @@
-"""Cohort scheduling: delay new work briefly so that it passes through several batchers as one group.
+"""Cohort scheduling: delay new work briefly so that it passes through several batching stages as one group.
 
 A batch costs about the same regardless of its size, and a batcher starts as soon as it is free. Sixteen orders that
 pass through five batchers therefore split into five small groups, one at each batcher. To prevent that, new work waits
@@ -31,7 +31,7 @@ DURATION_SAMPLES_MAX = 15
 
 
 class CohortScheduler:
-    """A batching policy that delays new work until enough items are queued to run together as a cohort.
+    """A batching policy that briefly delays new work until enough items are queued to run as one group (cohort).
 
     Pass `linger_seconds` as the `linger` policy of the first `Batcher` in the pipeline.
 
@@ -73,18 +73,21 @@ class CohortScheduler:
         return max(seconds, 0.0)
 
     def record_batch_duration(self, seconds: float) -> None:
-        """Record the duration of a cohort's first batch. The maximum wait is a multiple of the recent median."""
+        """Record how long a group's first batch took; the recent median limits how long new work waits for more."""
         self._batch_durations.append(seconds)
         self._linger_seconds_max = min(LINGER_BATCH_DURATIONS * median(self._batch_durations), LINGER_SECONDS_MAX)
 
     def record_started(self, keys: Iterable[Hashable]) -> None:
-        """Record that the work items with these keys are now in flight."""
+        """Count work items as in flight; the amount in flight decides how large a batch new work waits for."""
         now = self._monotonic()
         self._evict_stale(now)
         self._in_flight.update(dict.fromkeys(keys, now))
 
     def record_finished(self, keys: Iterable[Hashable]) -> None:
-        """Record that the work items with these keys have finished. Unknown keys are ignored."""
+        """Stop counting finished work items as in flight, and briefly expect as many new ones to batch together.
+
+        Unknown keys are ignored.
+        """
         now, before = self._monotonic(), len(self._in_flight)
         for key in keys:
             self._in_flight.pop(key, None)
@@ -93,7 +96,7 @@ class CohortScheduler:
             self._expected_until = now + SUCCESSOR_LINGER_SHARE * self._linger_seconds_max
 
     def _evict_stale(self, now: float) -> None:
-        """Stop tracking work items that have been in flight for more than twice the maximum wait.
+        """Stop counting work items as in flight once they have run for twice the maximum batching delay.
 
         Such an item is blocked by a peer or was finished by another replica, so new work should not wait for it.
         """

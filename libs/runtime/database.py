@@ -157,7 +157,7 @@ class Database:
                     raise
 
     async def execute_write(self, statement: TextClause, values: Values) -> Rows:
-        """Run one fixed SQL statement in its own transaction and return its rows.
+        """Run one SQL statement (a `text()` constant) in its own transaction and return its rows.
 
         Raises:
             UnavailableError: If nothing was committed. Retry.

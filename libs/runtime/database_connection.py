@@ -1,4 +1,4 @@
-"""A pooled SQLAlchemy connection that application code and the libraries' fixed statements share."""
+"""A wrapper of one pooled database connection that runs both ORM queries and prepared SQL in a transaction."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -45,10 +45,10 @@ class Connection:
 
     @property
     def session(self) -> AsyncSession:
-        """The ORM session of this transaction.
+        """The SQLAlchemy ORM session that works inside the connection's open database transaction.
 
-        It is flushed before each fixed statement and before the commit. `session.commit()` only flushes, and
-        `session.rollback()` aborts the whole transaction; use `session.begin_nested()` to undo part of it.
+        It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes,
+        and `session.rollback()` aborts the whole transaction; use `session.begin_nested()` to undo part of it.
         """
         if self._transaction is None:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
@@ -65,12 +65,12 @@ class Connection:
             return await fixed.fetch(self._driver, statement, values)
 
     async def scalar(self, statement: TextClause, values: Values = NO_VALUES) -> Any:
-        """Run a fixed SQL statement and return the first value of its first row, or None if there are no rows."""
+        """Run a SQL `text()` constant and return the first value of its first row, or None if there are no rows."""
         rows = await self.execute(statement, values)
         return rows[0][0] if rows else None
 
     async def count(self, statement: TextClause, values: Values = NO_VALUES) -> int:
-        """Run a fixed INSERT, UPDATE or DELETE and return how many rows it changed."""
+        """Run an INSERT, UPDATE or DELETE (a `text()` constant) and return how many rows it changed."""
         await self._before_fixed_statement()
         with self._using_driver():
             return await fixed.count(self._driver, statement, values)
@@ -89,7 +89,7 @@ class Connection:
             yield
 
     def prepare_as(self, gid: str) -> None:
-        """End this transaction with PREPARE TRANSACTION under this global id, instead of COMMIT."""
+        """Make the open transaction end with a two-phase PREPARE TRANSACTION under the id `gid`, instead of COMMIT."""
         self._prepare_as = gid
 
     async def listen(self, channel: str, on_payload: Callable[[str], None]) -> NoReturn:
@@ -109,11 +109,11 @@ class Connection:
                 await self._driver.execute("SELECT")
 
     async def begin(self) -> None:
-        """Begin the transaction. Called by `Database.transaction`."""
+        """Begin a database transaction on the pooled connection. Called by `Database.transaction`."""
         self._transaction = await self._pooled.begin()
 
     async def commit(self) -> None:
-        """Commit the transaction, or prepare it if `prepare_as` was called. Called by `Database.transaction`.
+        """Commit the database transaction, or prepare it for two-phase commit if `prepare_as` was called.
 
         Raises:
             InDoubtError: If the connection was lost after the commit may have been sent.

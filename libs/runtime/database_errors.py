@@ -66,7 +66,7 @@ def is_connection_lost(error: BaseException) -> bool:
 
 
 def is_pool_stale(error: BaseException) -> bool:
-    """Return whether the error suggests a failover or a network fault, which affects every pooled connection."""
+    """Return whether a database error suggests a failover or network fault, which affects all pooled connections."""
     return is_connection_lost(error) or sqlstate(error) == READ_ONLY
 
 

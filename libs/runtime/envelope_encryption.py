@@ -108,7 +108,7 @@ class EnvelopeDecryptor:
 
 
 def is_encrypted(text: str) -> bool:
-    """Return True if the string is a ciphertext and not a plain token, judging only by its separator."""
+    """Return True if a string, such as a card token, looks encrypted: it contains the ciphertext separator `~`."""
     return SEPARATOR in text
 
 

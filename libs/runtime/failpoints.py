@@ -13,17 +13,17 @@ _armed: list[str] = []
 
 
 def declare(*names: str) -> None:
-    """Register failpoint names, so that crash tests can enumerate them."""
+    """Register the names of failpoints (places where a test can kill the process), so tests can list them."""
     _declared.update(dict.fromkeys(names))
 
 
 def declared_names() -> tuple[str, ...]:
-    """Return the names of all declared failpoints, in order of declaration."""
+    """Return the names of all failpoints (places where a test can kill the process), in order of declaration."""
     return tuple(_declared)
 
 
 def arm(names: str) -> None:
-    """Make the process kill itself when it reaches the named failpoint. An empty string disarms.
+    """Make the process kill itself at the named failpoint (a crash point for tests). An empty string disarms.
 
     With several comma-separated names, the process is killed at the last one after passing the others in order. For
     example, "commit.after,commit.before" is just before the second commit, however many attempts the first one took.
@@ -32,7 +32,10 @@ def arm(names: str) -> None:
 
 
 def failpoint(name: str) -> None:
-    """Mark a crash point for tests: kill the process with SIGKILL if this is the last armed failpoint."""
+    """Mark a named crash point, at which the process kills itself with SIGKILL if a test has asked for that.
+
+    If several crash points are armed, the process passes the earlier ones in order and is killed at the last.
+    """
     if _armed and name == _armed[0]:
         del _armed[0]
         if not _armed:

@@ -19,7 +19,7 @@ _reported_lags: dict[str, float] = {}
 
 
 def report_lag(component: str, seconds: float, clock: Clock) -> None:
-    """Record a component's current lag in seconds, or 0 if it has caught up.
+    """Record how many seconds a background component, such as the outbox, is behind; 0 means caught up.
 
     Call this on every poll: the exported value keeps growing until the next report.
     """
@@ -29,13 +29,13 @@ def report_lag(component: str, seconds: float, clock: Clock) -> None:
 
 
 def register(component: str, get_lag: LagFunction) -> None:
-    """Register a function that returns a component's lag in seconds whenever the lag metric is read."""
+    """Register the function that tells the lag metric how many seconds a background component is behind."""
     _lag_functions[component] = get_lag
     metrics.LAG_SECONDS.labels(component).set_function(get_lag)
 
 
 def reported_lags() -> Mapping[str, float]:
-    """Return a live mapping of each component to the lag in seconds that it last reported.
+    """Return a live mapping of each background component to the lag in seconds that it last reported.
 
     Unlike the metric, these values do not grow between reports, so a late poll cannot trigger backpressure.
     """
@@ -43,6 +43,6 @@ def reported_lags() -> Mapping[str, float]:
 
 
 def stalled_components() -> Mapping[str, float]:
-    """Return the components whose lag has reached the stall threshold, each with its lag in seconds."""
+    """Return the background components that are so far behind that they count as stalled, with their lag in seconds."""
     lags = {component: round(get_lag(), 1) for component, get_lag in sorted(_lag_functions.items())}
     return {component: seconds for component, seconds in lags.items() if seconds >= STALL_THRESHOLD_SECONDS}

@@ -19,7 +19,7 @@ def proxy_for(url: str) -> str | None:
 
 
 def no_proxy_with_loopback(environ: Mapping[str, str]) -> str:
-    """Return the `no_proxy` list of `environ` with this machine added, for clients such as the OTLP exporters."""
+    """Return the `no_proxy` list of `environ` plus localhost, so that clients reach this machine without a proxy."""
     hosts = environ.get("no_proxy") or environ.get("NO_PROXY")
     if hosts == "*":
         return hosts

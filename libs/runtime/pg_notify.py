@@ -50,13 +50,16 @@ class PgNotifyChannel:
         self._wakeup = asyncio.Event()
 
     def notify(self, tokens: Iterable[str]) -> None:
-        """Queue tokens to be sent to the other replicas in the background. Tokens must not contain whitespace."""
+        """Queue short strings, such as ids, for a best-effort broadcast to the other replicas via PostgreSQL NOTIFY.
+
+        The strings must not contain whitespace.
+        """
         self._pending_tokens.update(dict.fromkeys(tokens))
         if self._pending_tokens:
             self._wakeup.set()
 
     async def run(self) -> None:
-        """Send queued notifications and listen for those of other replicas, until cancelled."""
+        """Send queued PostgreSQL notifications and listen for those of other replicas, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen_forever())
             group.create_task(self._send_forever())

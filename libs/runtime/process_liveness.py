@@ -22,7 +22,7 @@ class ProcessIdentity:
 
 
 def identify_process(pid: int) -> ProcessIdentity | None:
-    """Return the identity of the process with this pid, or None if there is none or it is a zombie."""
+    """Return the pid and start time that identify a running process, or None if it is missing or a zombie."""
     start_time = _read_start_time(pid)
     return None if start_time is None else ProcessIdentity(pid, start_time)
 

@@ -52,7 +52,7 @@ class PurgeTask:
         await retry_forever(self._purge_and_sleep, self._clock, "purging", {"purge": self.task_name})
 
     def lag_seconds(self) -> float:
-        """Return the seconds by which the purge's next batch is overdue, or 0 if it is on schedule."""
+        """Return the seconds by which the next deletion of expired records is overdue, or 0 if it is on schedule."""
         return max(0.0, self._clock.monotonic() - self._due_at)
 
     async def _purge_and_sleep(self) -> None:
@@ -80,7 +80,7 @@ class PurgeTask:
 
 
 def purge_by_id_range(database: Database, delete: TextClause, prefix: str, days: float, clock: Clock) -> PurgeSteps:
-    """Build the steps of a `PurgeTask` for records whose ids sort by creation time.
+    """Build a generator function that deletes expired records in batches, finding them by time-sortable id.
 
     Args:
         database: The database that stores the records.

@@ -83,7 +83,7 @@ class RequestContext(msgspec.Struct, frozen=True):
 
     @property
     def headers(self) -> tuple[tuple[str, str], ...]:
-        """The headers that pass the request's priority and attempt number on; default values are omitted."""
+        """The headers that forward the request's priority and attempt number to another service, unless default."""
         headers = []
         if self.priority is not Priority.NORMAL:
             headers.append((PRIORITY_HEADER, f"u={self.priority.value}"))
@@ -98,7 +98,7 @@ current_request = _current.get
 
 
 class use_request_context:  # noqa: N801  (named like `suppress`; a generator would cost each request a microsecond)
-    """A context manager that sets the current request context for the duration of a block."""
+    """A context manager that sets the current request's deadline, priority and attempt number for a block."""
 
     __slots__ = ("_context", "_token")
 
@@ -113,7 +113,7 @@ class use_request_context:  # noqa: N801  (named like `suppress`; a generator wo
 
 
 def set_request_context(context: RequestContext) -> None:
-    """Set the request context for the rest of the current asyncio task."""
+    """Set the current request's deadline, priority and attempt number for the rest of the asyncio task."""
     _current.set(context)
 
 
@@ -128,7 +128,7 @@ def parse_priority(urgency: str) -> Priority:
 def parse_request_context(
     headers: Iterable[tuple[str, str | bytes]], deadline: float, priority: Priority
 ) -> RequestContext:
-    """Build the request context from the headers of a call from another service.
+    """Build a request's context (deadline, priority, attempt number) from the headers that another service sent.
 
     `priority` is the default for calls that have no priority header.
     """

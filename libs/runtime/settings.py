@@ -29,13 +29,13 @@ class InvalidSettingsError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _UnusableSecretFile:
-    """A placeholder for a setting whose `_FILE` variable is unusable, reported later by validation."""
+    """A placeholder for a setting whose secret file (`_FILE` variable) cannot be used; validation reports why."""
 
     reason: str
 
 
 class _SecretFileAndUnknownEnvSource(PydanticBaseSettingsSource):
-    """A settings source that reads `_FILE` variables and passes unknown variables on to be rejected."""
+    """A settings source that reads secrets from the files in `_FILE` variables and flags unknown variables."""
 
     def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
         variable = f"{self.config['env_prefix']}{field_name.upper()}"
@@ -73,7 +73,7 @@ class Settings(BaseSettings):
         dotenv_settings: PydanticBaseSettingsSource,
         file_secret_settings: PydanticBaseSettingsSource,
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Add the source for `_FILE` and unknown variables to the default sources of pydantic-settings."""
+        """Return the default pydantic-settings sources plus one for secret files (`_FILE`) and unknown variables."""
         return (
             init_settings,
             _SecretFileAndUnknownEnvSource(settings_cls),
@@ -195,7 +195,7 @@ class ServiceSettings(DatabaseSettings):
 
 
 class RetentionSettings(ServiceSettings):
-    """Retention settings, for services that store idempotency keys and timelines."""
+    """The settings for how long a service keeps idempotency keys and order history, and how often it purges."""
 
     idempotency_key_retention_days: float = Field(
         default=7,
@@ -216,7 +216,7 @@ class RetentionSettings(ServiceSettings):
 
 
 class ParticipantSettings(RetentionSettings):
-    """The settings of every participant in distributed transactions."""
+    """The settings of a service that takes part in distributed transactions: coordinator address and timeouts."""
 
     coordinator_address: str = Field(
         default="",

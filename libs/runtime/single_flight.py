@@ -53,7 +53,7 @@ class SingleFlight(Generic[R]):
             task.exception()  # Prevents asyncio's "exception was never retrieved" log if no caller is left.
 
     async def drain(self) -> None:
-        """Wait until all single-flight tasks have finished."""
+        """Wait until every in-flight task that concurrent duplicate calls share has finished."""
         while self._in_flight:
             await asyncio.wait(list(self._in_flight.values()))
 

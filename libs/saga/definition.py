@@ -46,7 +46,7 @@ class InvalidSagaDefinitionError(ValueError):
 
 
 class SagaCommand(msgspec.Struct, frozen=True):
-    """A request from a saga to a participant to apply, confirm or compensate one action.
+    """A saga's request to a participating service to apply, confirm or compensate one action, such as a charge.
 
     Attributes:
         participant: The name of the participant that receives the command.
@@ -85,7 +85,7 @@ class RetryPolicy:
     delay_seconds_max: float = 5.0
 
     def delay_seconds(self, attempt: int) -> float:
-        """Return the backoff delay before the given attempt. Attempt 1 has no delay."""
+        """Return the seconds of exponential backoff before an attempt of a saga step. Attempt 1 has no delay."""
         if attempt <= 1:
             return 0.0
         return min(self.first_delay_seconds * 2.0 ** min(attempt - 2, 30), self.delay_seconds_max)
@@ -170,12 +170,12 @@ class Saga:
         return self._groups
 
     def step(self, name: str) -> Step:
-        """Return the saga step with the given name, or raise `KeyError`."""
+        """Look up a step of the saga definition by its name, or raise `KeyError` if there is none."""
         return self._by_name[name]
 
 
 def _group_key(step: Step) -> tuple[str, str]:
-    """Return a key that is equal for steps of the same parallel group, and unique for an ungrouped step."""
+    """Return the key that groups saga steps: equal for steps that run in parallel, and unique for any other."""
     return (step.group, "") if step.group else ("", step.name)
 
 

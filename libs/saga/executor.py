@@ -127,7 +127,7 @@ SagaStopHook = Callable[[SagaInstance, SagaState], None]
 
 
 def saga_failpoints(saga: Saga) -> tuple[str, ...]:
-    """Return the failpoint names of a saga: before and after each participant call and each durable write."""
+    """Return the names of a saga's failpoints (fault injection hooks), around each step call and log write."""
     writes = tuple(f"saga.{when}-write:{write}" for write in DURABLE_WRITES for when in ("before", "after"))
     return (*call_failpoints(saga), *writes)
 
@@ -196,10 +196,10 @@ class SagaExecutor:
         )
 
     def start(self, instances: Sequence[SagaInstance]) -> None:
-        """Start running new sagas after the transaction that created them has committed.
+        """Start running new sagas in the background, once the database transaction that created them has committed.
 
-        A saga is skipped if this process is at capacity or no longer holds the saga's fencing token. A later sweep,
-        here or on another replica, starts it.
+        A saga is skipped if this process is at capacity or no longer holds the saga's fencing token. A later sweep for
+        orphaned sagas, here or on another replica, starts it.
         """
         token = self._membership.token
         for instance in instances:
@@ -213,7 +213,10 @@ class SagaExecutor:
 
     @property
     def cancellable_saga_ids(self) -> Collection[str]:
-        """The ids of this process's sagas that are before their pivot and neither compensating nor cancelled."""
+        """The ids of the sagas running in this process that can still be cancelled.
+
+        Such a saga is before its pivot (the point of no return), and is neither compensating nor already cancelled.
+        """
         return [
             saga_id
             for saga_id, run in self._runs.items()
@@ -231,15 +234,16 @@ class SagaExecutor:
             self._append(run, CancelRequested(reason, code))
 
     async def resume(self, saga_id: str) -> None:
-        """Take over a saga that an operator has resumed, without waiting for the next sweep.
+        """Continue a parked saga in this process right after an operator has resumed it.
 
-        Does nothing if this process has no lease or no free capacity.
+        Does nothing if this process has no lease or no free capacity. The periodic search for orphaned sagas then picks
+        it up.
         """
         if self._group is not None:
             await self._take_over([saga_id])
 
     async def run(self) -> None:
-        """Join the cluster and run sagas until cancelled, joining again whenever the lease is lost."""
+        """Join the cluster of replicas and run sagas until cancelled, joining again whenever the lease is lost."""
         while True:
             try:
                 await self._membership.join()
@@ -276,7 +280,7 @@ class SagaExecutor:
             await self._clock.sleep(SWEEP_INTERVAL_SECONDS)
 
     async def _sweep_on_membership_change(self) -> None:
-        """Sweep whenever the set of replicas changes, because a replica that left may have unfinished sagas."""
+        """Search for orphaned sagas to take over whenever a replica joins or leaves the cluster."""
         while True:
             await self._membership.changed.wait()
             self._membership.changed.clear()
@@ -322,10 +326,11 @@ class SagaExecutor:
         return max(owners) if len(owners) == SWEEP_PAGE_SIZE else None
 
     def _should_take_over(self, saga_id: str, orphaned_since: Mapping[str, float], *, has_just_joined: bool) -> bool:
-        """Return whether an orphaned saga is assigned to this process, or its grace period has passed.
+        """Return whether this process should take over a saga whose owner does not appear to be alive.
 
-        `has_just_joined` means that the saga's owner joined after this process last read the membership. That owner is
-        presumed alive, so the grace period applies.
+        It should if the hash ring assigns the saga to it, or if the saga has been orphaned for the grace period. This
+        call records when the saga was first seen orphaned. `has_just_joined` means that the owner joined after this
+        process last read the membership. That owner is presumed alive, so only the grace period applies.
         """
         if self._membership.is_owner(saga_id) and not has_just_joined:
             return True
@@ -396,10 +401,10 @@ class SagaExecutor:
             metrics.SAGAS_RUNNING.set(len(self._runs))
 
     def _concurrency_slot(self, run: _SagaRunState) -> AbstractAsyncContextManager[None]:
-        """Return a context manager that enforces the concurrency limit of the saga's definition.
+        """Return a context manager that limits how many sagas of the same definition run at once in this process.
 
-        A recovered saga that has already attempted a step bypasses the limit, because it may hold locks that the
-        running sagas wait for.
+        It does nothing if the definition has no limit. A recovered saga that has already attempted a step also bypasses
+        the limit, because it may hold locks that the running sagas wait for.
         """
         semaphore = self._semaphores.get(run.saga.name)
         return nullcontext() if semaphore is None or run.state.steps else semaphore
@@ -407,7 +412,8 @@ class SagaExecutor:
     async def _begin_or_recover(self, run: _SagaRunState, records: Sequence[LogRecord]) -> None:
         """Start a new saga's log, or rebuild the saga's state from its existing log.
 
-        A takeover is then recorded durably, which fences off the previous owner.
+        If this process is taking the saga over, it then logs that durably, so that the previous owner can no longer
+        write.
         """
         if records:
             run.state = fold(record.entry for record in records)
@@ -434,10 +440,10 @@ class SagaExecutor:
     def _plan_local_commit(
         self, run: _SagaRunState, actions: Sequence[ExecutorInstruction]
     ) -> tuple[Step, Operation, list[AnyLogEntry]] | None:
-        """Return the step, operation and log entries that can commit in one local transaction, or None.
+        """Return a saga's next step, operation and log entries if one database transaction can commit them all.
 
-        Only the pivot (with its decision) and the last compensation qualify, and only if their effect is in the saga
-        log's database. A run attempts at most one local commit.
+        Otherwise return None. Only the pivot (the point of no return) and the last compensation qualify, and only if
+        they write to the saga log's database. A run attempts at most one such commit.
         """
         if self._committer is None or run.local_commit_tried or len(actions) > 1:
             return None
@@ -458,7 +464,7 @@ class SagaExecutor:
         return (step, operation, entries) if self._is_local(run, step, operation) else None
 
     def _is_local(self, run: _SagaRunState, step: Step, operation: Operation) -> bool:
-        """Return whether the step's effect is in the saga log's own database."""
+        """Return whether a saga step writes to the database that holds the saga log, so both can commit together."""
         if self._committer is None:
             return False
         try:
@@ -474,9 +480,9 @@ class SagaExecutor:
     async def _commit_locally(
         self, run: _SagaRunState, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]
     ) -> None:
-        """Apply a step and write its log entries in one transaction.
+        """Execute a saga step and write its saga log entries in one database transaction.
 
-        If the step is not committed, the saga's state is unchanged and the step runs as an ordinary command.
+        If the step is not committed, the saga's state is unchanged and the step runs later as an ordinary command.
         """
         state_before, last_seq = run.state, run.seq
         now = self._clock.now()
@@ -534,7 +540,7 @@ class SagaExecutor:
             self._report_stop(run)
 
     async def _write_final_entry(self, run: _SagaRunState) -> None:
-        """Write a saga's last entry lazily, in the next batch that another running saga causes.
+        """Write the log entry that ends a saga, delaying it to share a batch with another running saga's write.
 
         No client waits for this entry. If all running sagas are ending, it is written at once.
         """
@@ -557,10 +563,10 @@ class SagaExecutor:
         self._on_stop(run.instance, state)
 
     async def _attempt(self, run: _SagaRunState, action: ExecutorInstruction) -> None:
-        """Make one attempt of an action or compensation after its backoff delay, and append the outcome.
+        """Attempt a saga step's action or compensation once, after its backoff delay, and log the outcome.
 
-        The outcome is appended at once, so the log shows which steps of a parallel group are still pending. A failure
-        that does not change the state is dropped, so the log does not grow during an outage.
+        The outcome is appended to the saga log at once, so the log shows which steps of a parallel group are still
+        pending. A failure that does not change the state is dropped, so the log does not grow during an outage.
         """
         assert isinstance(action, RunStepInstruction | UndoStepInstruction)
         if run.state.step_state(action.step).unreachable:
@@ -608,9 +614,10 @@ class SagaExecutor:
             run.queued = False  # The next durable write includes these entries.
 
     async def _write(self, runs: Sequence[_SagaRunState]) -> Sequence[DockyardError | None]:
-        """Write the buffered log entries and local commits of a batch of sagas, and return an error or None each.
+        """Write the buffered log entries of a batch of sagas, and return an error or None for each saga.
 
-        Every log write of the executor goes through here, so two writes of one saga never overlap.
+        This also executes any steps that commit together with their entries. Every log write of the executor goes
+        through here, so two writes of one saga never overlap.
         """
         appends, commits = {}, {}
         for run in runs:

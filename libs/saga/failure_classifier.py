@@ -23,11 +23,18 @@ class FailureClassifier:
         self._last_response_at: dict[str, float] = {}
 
     def record_response(self, call: str, now: float) -> None:
-        """Record that a participant responded to a call at `now`, in seconds on the monotonic clock."""
+        """Record the time (monotonic seconds) at which a service last responded to a saga call, such as `charge.do`.
+
+        `classify` uses it to tell an outage from a timeout that affects only one transaction.
+        """
         self._last_response_at[call] = now
 
     def classify(self, call: str, error: DockyardError, started_at: float) -> FaultKind:
-        """Return the fault kind of a failed attempt of a call that began at `started_at` (monotonic seconds)."""
+        """Classify a failed saga call as unavailable (no effect), without a response, or in doubt.
+
+        A timeout counts as in doubt if the same call of another transaction got a response after this attempt began at
+        `started_at` (monotonic seconds).
+        """
         if isinstance(error, UnavailableError):
             return FaultKind.UNAVAILABLE
         if error.code in NO_RESPONSE_CODES:

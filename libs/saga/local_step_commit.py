@@ -16,9 +16,9 @@ from libs.saga.step_invoker import CommandContext
 
 
 class LocalStepCommit(msgspec.Struct, frozen=True):
-    """A step's command, and the saga log entries to write in the same transaction if the command succeeds.
+    """A saga step's command, with the log entries to write in the same database transaction if it succeeds.
 
-    Local commits run in batches, so each carries the `traceparent` of its own saga.
+    These commands run in batches, so each carries the `traceparent` of its own saga.
     """
 
     command: SagaCommand
@@ -32,7 +32,7 @@ class LocalStepCommitter(Protocol):
 
     @property
     def participant(self) -> str:
-        """The name of the participant whose commands can be committed together with the saga log."""
+        """The name of the saga participant that shares the saga log's database, so its steps can commit with it."""
         ...
 
     async def commit(

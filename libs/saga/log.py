@@ -75,12 +75,12 @@ class LogAppendRequest(msgspec.Struct, frozen=True):
 
     @property
     def is_takeover(self) -> bool:
-        """True if the records include a `TakenOver` entry, which transfers the ownership of the saga."""
+        """True if the records to append include a `TakenOver` entry, which makes the writer the saga's owner."""
         return any(isinstance(record.entry, TakenOver) for record in self.records)
 
 
 def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
-    """Return a saga's (status, outcome, parked reason) after the given records, or None if unchanged.
+    """Return the (status, outcome, parked reason) that new log records give a saga, or None if unchanged.
 
     The caller must resolve the status `RESUMED`: it means compensating if the whole log contains `UndoDecided`, and
     running otherwise.

@@ -12,7 +12,7 @@ CANCEL_REQUESTED = "cancel-requested"
 
 
 class FaultKind(StrEnum):
-    """The classification of a failed attempt: if it may have taken effect, and if waiting may fix it.
+    """The kinds of failure of a saga step's attempt, which tell if it may have taken effect.
 
     Attributes:
         UNAVAILABLE: The command had no effect, and can be retried.
@@ -34,12 +34,12 @@ class BaseLogEntry(msgspec.Struct, frozen=True, tag_field="type"):
 
     @property
     def wire_name(self) -> str:
-        """The stable type name under which this log entry is stored."""
+        """The stable type name under which a saga log entry is stored in the database, such as `StepDone`."""
         return str(self.__struct_config__.tag)
 
 
 class Started(BaseLogEntry, frozen=True, tag="Started"):
-    """The first entry of every saga log."""
+    """A saga log entry recording that the saga has started. It is the first entry of every log."""
 
 
 class TakenOver(BaseLogEntry, frozen=True, tag="TakenOver"):
@@ -83,7 +83,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
 
 
 class PivotDecided(BaseLogEntry, frozen=True, tag="PivotDecided"):
-    """A saga log entry recording the decision to run the pivot step.
+    """A saga log entry recording the decision to run the pivot, the step that is the point of no return.
 
     It is durable before the pivot is sent, so a log without it proves that the pivot was never sent.
     """

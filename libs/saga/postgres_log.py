@@ -195,9 +195,9 @@ async def append_records(connection: Connection, appends: Sequence[LogAppendRequ
 
 
 def _fence_params(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
-    """Return the query parameters of the fencing check, or an empty dict if no append needs the check.
+    """Return the SQL parameters for checking that a writer still owns the sagas whose logs it appends to.
 
-    Takeovers and admin actions are not checked.
+    Takeovers and operators' writes are not checked. The dict is empty if no append needs the check.
     """
     owned = [log_append for log_append in appends if log_append.owner_token and not log_append.is_takeover]
     return (
@@ -246,7 +246,7 @@ async def _set_status(connection: Connection, appends: Sequence[LogAppendRequest
 async def _resolve_resumed_statuses(
     connection: Connection, saga_ids: list[str], statuses: list[str | None]
 ) -> list[str | None]:
-    """Replace each `RESUMED` marker with the status that the saga had before it was parked."""
+    """Replace the placeholder status `RESUMED` with each saga's status before parking: running or compensating."""
     resumed = [saga_id for saga_id, status in zip(saga_ids, statuses, strict=True) if status == RESUMED]
     compensating = set((await connection.execute(SELECT_COMPENSATING, {"saga_ids": resumed})).column())
     return [
@@ -299,7 +299,10 @@ class PostgresSagaLog:
         return [stored for row in rows if (stored := self._decode_saga(row, records[row.saga_id])) is not None]
 
     def _decode_saga(self, row: Any, records: Sequence[Any]) -> StoredSaga | None:
-        """Decode a stored saga, or return None if that fails. The failure is logged once for each definition."""
+        """Decode a saga and its log from database rows, or return None if that fails.
+
+        The failure is logged once for each version of a saga definition.
+        """
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in records]
             return StoredSaga(self._decode_instance(*row), row.status, decoded)

@@ -1,4 +1,4 @@
-"""Declaration of a participant's action, shared by the saga, TCC and two-phase commit definitions."""
+"""Declaration of a remote service's action, such as a charge, for use in a saga, TCC or two-phase commit."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -27,7 +27,7 @@ class RemoteAction:
     get_transaction_id: Callable[[Any], str]
 
     def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
-        """Return a factory for the saga command that makes a participant apply, hold or prepare this action."""
+        """Return a factory for the saga command that asks a service to apply, reserve or prepare its action."""
 
         def make_command(saga_input: Any, _: Mapping[str, Any]) -> SagaCommand:
             return SagaCommand(
@@ -37,11 +37,15 @@ class RemoteAction:
         return make_command
 
     def confirm(self, mode: ExecutionMode) -> CommandFactory:
-        """Return a factory for the saga command that makes a participant's held or prepared action final."""
+        """Return a factory for the saga command that asks a service to make its reserved or prepared action final."""
         return self._finalise(Operation.CONFIRM, mode)
 
     def undo(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
-        """Return a factory for the saga command that compensates this action, or cancels its hold or prepare."""
+        """Return a factory for the saga command that asks a service to undo its action.
+
+        Depending on `mode`, the command compensates the action, cancels its reservation or rolls back its prepared
+        transaction.
+        """
         return self._finalise(Operation.UNDO, mode)
 
     def _finalise(self, operation: Operation, mode: ExecutionMode) -> CommandFactory:

@@ -69,7 +69,7 @@ SendCommands = Callable[[Sequence[Any], float], Awaitable[Sequence[Any]]]
 
 
 class _PendingCommand(msgspec.Struct, frozen=True):
-    """A protobuf command that is queued or in flight, with the deadline of its caller."""
+    """A saga command's protobuf message, queued or in flight to a participant, with the deadline of its caller."""
 
     message: Any
     deadline: Deadline
@@ -142,12 +142,12 @@ class RemoteParticipant:
         )
 
     async def drain(self) -> None:
-        """Stop accepting commands for the participant, and wait for those that are queued or in flight."""
+        """Stop accepting saga commands for the remote service, and wait for those that are queued or in flight."""
         for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
             await batcher.drain()
 
     async def execute(self, command: SagaCommand, context: CommandContext) -> dict[str, str]:
-        """Send a command to the participant in the next batch, and return the string fields of its result.
+        """Send a saga command to the remote service in the next batch, and return the string fields of its result.
 
         Raises:
             RejectedError: If the participant rejects the command.
@@ -181,9 +181,10 @@ class RemoteParticipant:
         return await self._policy.attempt(lambda: self._execute_hedged(commands))
 
     async def _execute_hedged(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        """Send a batch of commands, and hedge a slow call, because another replica may respond sooner.
+        """Send a batch of saga commands, and send it again in parallel (hedging) if the first call is slow.
 
-        This is safe because all replicas share one idempotency barrier.
+        Another replica may respond sooner. This is safe because the replicas deduplicate commands in one shared
+        database. After a second call, an unavailable outcome is reported as in doubt.
         """
         attempts = 0
 
@@ -200,7 +201,7 @@ class RemoteParticipant:
         )
 
     async def _execute_waiting_for_locks(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        """Send commands again that found a row locked, and let them wait for the lock this time.
+        """Resend the saga commands that found a database row locked, and let them wait for the lock this time.
 
         The call bypasses the circuit breaker, because lock contention does not mean that the participant is failing.
         """
@@ -214,7 +215,7 @@ class RemoteParticipant:
     async def _execute(
         self, commands: Sequence[_PendingCommand], deadline_fraction: float = 1.0
     ) -> Sequence[CommandOutcome]:
-        """Send a batch of commands to the participant, and send it once more if the stream breaks.
+        """Send a batch of saga commands to the participant, and send it once more if the gRPC stream breaks.
 
         The call's timeout follows the latest deadline in the batch. Each command also carries its own remaining time,
         multiplied by `deadline_fraction`.
@@ -297,7 +298,10 @@ def _parse_result(result: Any) -> CommandOutcome:
 
 
 def _summarise_result(result: Any) -> dict[str, str]:
-    """Return the string fields of a result message, such as ids, for the saga log and the timeline."""
+    """Return the non-empty string fields of a command's protobuf result, such as ids, to store in the saga log.
+
+    An empty message gives `{"result": "empty"}`.
+    """
     if not result.ByteSize():
         return {"result": "empty"}
     return {field.name: value for field, value in result.ListFields() if isinstance(value, str)}
@@ -313,7 +317,7 @@ def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
 def create_remote_participant(
     peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock, calls_in_flight_max: int
 ) -> RemoteParticipant:
-    """Create a saga participant that sends its commands over gRPC streams to the given service."""
+    """Create the client through which sagas send commands to a remote service, in batches over gRPC streams."""
     return RemoteParticipant(
         peer.policy, contract, _CommandStreams(peer, contract, clock).send, clock, calls_in_flight_max
     )

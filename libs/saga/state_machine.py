@@ -59,7 +59,10 @@ FORCED = "forced"
 
 
 class SagaPhase(StrEnum):
-    """The phase of a saga's state machine. A saga is running before `PivotDecided`, and committing after it."""
+    """The phases of a saga's state machine: running, committing, compensating, parked or ended.
+
+    A saga is running until it decides to run its pivot (the point of no return), and committing after that.
+    """
 
     RUNNING = "running"
     COMMITTING = "committing"
@@ -171,7 +174,7 @@ class SagaState(msgspec.Struct, frozen=True):
     outcome: str | None = None
 
     def step_state(self, step: str) -> StepState:
-        """Return the state of the named step, or the initial state if the log has no entry for it."""
+        """Return the progress of one step of a saga by name, or the initial state if the step has no log entry."""
         return self.steps.get(step, _NOT_STARTED)
 
 
@@ -297,7 +300,10 @@ def _reset_attempts(steps: Mapping[str, StepState], phase: SagaPhase) -> Mapping
 
 
 def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, StepState]:
-    """Mark a step that an operator skipped as done or compensated, and reset the failure counts of all steps."""
+    """Return a saga's step states after an operator skips a step, with the failure counts reset.
+
+    The skipped step is marked as done, or as compensated if the saga is compensating.
+    """
     changes = {"undone": True} if phase is SagaPhase.COMPENSATING else {"done": True}
     before = state.step_state(step)
     assert not (before.undone if phase is SagaPhase.COMPENSATING else before.done), f"step {step} is already finished"
@@ -378,7 +384,7 @@ def _forward_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction,
 
 
 def _current_group(saga: Saga, state: SagaState) -> StepGroup | None:
-    """Return the first step group with an action that is not done, or None if all are done."""
+    """Return a saga's first group of parallel steps that is not yet done, or None if all steps are done."""
     for group in saga.groups():
         for step in group:
             if not state.step_state(step.name).done:
@@ -396,7 +402,10 @@ def _has_begun(group: StepGroup, state: SagaState) -> bool:
 
 
 def _can_compensate(group: StepGroup, state: SagaState) -> bool:
-    """Return whether a saga can still compensate: its pivot was never sent, or certainly had no effect."""
+    """Return whether a saga can still be compensated.
+
+    It can if its pivot step (the point of no return) was never sent, or certainly had no effect.
+    """
     if state.phase is SagaPhase.RUNNING:
         return True
     in_doubt = state.log_may_lag or any(state.step_state(step.name).in_doubt for step in group)
@@ -409,7 +418,10 @@ def _is_stuck(step: Step, step_state: StepState) -> bool:
 
 
 def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
-    """Return the log entry for a stuck step: compensate if that is still safe, otherwise park the saga."""
+    """Return the log entry for a saga whose step was rejected or has run out of attempts.
+
+    The saga compensates if that is still safe. Otherwise it is parked for an operator.
+    """
     step_state = state.step_state(step.name)
     is_pivot_rejected = step.kind is StepKind.PIVOT and step_state.rejected
     if is_pivot_rejected or state.phase is SagaPhase.RUNNING:
@@ -444,11 +456,11 @@ def _compensating_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruc
 
 
 def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
-    """Return the step groups of a compensating saga from which a command may have been sent.
+    """Return the groups of steps that a compensating saga may have started, and so may have to compensate.
 
-    If the log may lag, these are all groups, even those after a rejected step. A prepare may have succeeded, been
-    rolled back when its participant asked for the outcome, and be rejected when the new owner repeats it. The previous
-    owner may have sent the later steps by then.
+    After a takeover the log may be incomplete, so these are all groups, even those after a rejected step. A prepare may
+    have succeeded, been rolled back when its participant asked for the outcome, and be rejected when the new owner
+    repeats it. The previous owner may have sent the later steps by then.
     """
     assert state.undo is not None, "a compensating saga must have an UndoDecided entry"
     if state.log_may_lag:
@@ -458,12 +470,12 @@ def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
 
 
 def _needs_undo(saga: Saga, step: Step, state: SagaState) -> bool:
-    """Return whether a step's action may have been applied and still has to be compensated.
+    """Return whether a saga step may have taken effect and still has to be compensated.
 
-    An in-doubt action is compensated, because the idempotency barrier makes an empty compensation safe. A rejected
-    action is not. Neither is an action whose attempts were all unavailable: it had no effect, and its participant may
-    be down for long. The first group counts as applied, because its compensation closes a record that existed before
-    the saga ran, such as the order.
+    A step whose outcome is unknown is compensated, because participants safely ignore the compensation of an action
+    that never ran. A rejected step is not. Neither is a step whose attempts were all unavailable: it had no effect, and
+    its participant may be down for long. The first group counts as applied, because its compensation closes a record
+    that existed before the saga ran, such as the order.
     """
     step_state = state.step_state(step.name)
     may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or step in saga.groups()[0]

@@ -55,7 +55,7 @@ class SagaParticipant(Protocol):
 
 
 def call_failpoints(saga: Saga) -> tuple[str, ...]:
-    """Return the names of the failpoints before and after each participant call of a saga."""
+    """Return the names of the failpoints (fault injection hooks) around each call that a saga's steps make."""
     calls = [f"{step.name}.do" for step in saga.steps]
     calls += [f"{step.name}.undo" for step in saga.steps if step.compensation]
     return tuple(f"saga.{when}-call:{call}" for call in calls for when in ("before", "after"))
@@ -135,7 +135,7 @@ class StepInvoker:
         timeout_seconds: float,
         context: CommandContext,
     ) -> Any:
-        """Build a command, send it with a timeout, and return the result as built-in types.
+        """Build a saga step's command, send it with a timeout, and return the result as built-in types.
 
         The conversion makes the result look the same as when it is read back from the saga log. A timeout or an
         unexpected exception raises `InDoubtError`.

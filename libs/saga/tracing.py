@@ -33,7 +33,10 @@ from libs.telemetry.tracing import (
 
 
 class SagaSpanRecorder:
-    """The spans of one process's run of a saga, recorded in the trace of the request that started the saga."""
+    """A recorder of the tracing spans for one process's run of a saga and its steps.
+
+    The spans belong to the trace of the request that started the saga.
+    """
 
     def __init__(self, instance: SagaInstance) -> None:
         self._instance = instance
@@ -77,14 +80,17 @@ class SagaSpanRecorder:
     def _start_span(
         self, name: str, owner_token: int, records: Sequence[LogRecord], start_time: datetime | None = None
     ) -> Span:
-        """Start the span of a run, with an id that another process can compute from the saga's row and log."""
+        """Start the tracing span of a saga run, with an id that another process can recompute after a takeover."""
         times_parked = sum(isinstance(record.entry, log_entries.Parked) for record in records)
         with span_id_from(f"{self._instance.saga_id} {owner_token} {times_parked}"):
             return start_child_span(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=start_time)
 
     @contextmanager
     def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
-        """Make a saga step's span current for one attempt. The first attempt starts the span."""
+        """Make a saga step's tracing span current for one attempt.
+
+        The first attempt starts the span, and each later attempt adds a retry event to it.
+        """
         if step.name in self._step_spans:
             if attempt > 1:
                 self._step_spans[step.name].add_event(names.RETRY, {names.ATTEMPT: attempt})

@@ -28,10 +28,10 @@ class TracingConfigError(Exception):
 
 
 class DerivedSpanIdGenerator(RandomIdGenerator):
-    """A generator of trace and span ids that are random, except for spans started inside `span_id_from`."""
+    """An OpenTelemetry id generator that derives span ids from a key inside `span_id_from`, else randomly."""
 
     def generate_span_id(self) -> int:
-        """Return the span id derived from the current `span_id_from` key, or a random one if there is no key."""
+        """Return a tracing span id: a hash of the key set by `span_id_from`, or a random id if no key is set."""
         return derived_span_id() or super().generate_span_id()
 
 
@@ -98,5 +98,5 @@ def _build_otlp_exporter() -> SpanExporter:
 
 
 def _getenv_first(*variables: str) -> str:
-    """Return the value of the first of these environment variables that is not empty, or an empty string."""
+    """Return the first non-empty value among the named environment variables, or an empty string."""
     return next(filter(None, (os.environ.get(name, "").strip() for name in variables)), "")

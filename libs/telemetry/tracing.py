@@ -45,7 +45,7 @@ UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
 
 
 def new_unsampled_context() -> Context:
-    """Return the context of a new trace that is never exported. Log lines and error responses still get its id."""
+    """Return the context of a new trace that is never exported but gives logs and error responses a trace id."""
     ids = SpanContext(randbits(128), randbits(64), is_remote=False)
     return trace.set_span_in_context(NonRecordingSpan(ids), Context())
 
@@ -62,7 +62,7 @@ def use_context(context: Context) -> Iterator[None]:
 
 @contextmanager
 def span_id_from(key: str) -> Iterator[None]:
-    """Derive the id of the span that starts in this block from `key`, so that another process can compute it too."""
+    """Derive the id of the tracing span started in a `with` block from `key`, so other processes can compute it."""
     token = _span_id_key.set(key)
     try:
         yield
@@ -71,7 +71,7 @@ def span_id_from(key: str) -> Iterator[None]:
 
 
 def derived_span_id() -> int | None:
-    """Return the span id computed from the key of the enclosing `span_id_from` block, or None outside one."""
+    """Return the tracing span id hashed from the key of the enclosing `span_id_from` block, or None outside one."""
     key = _span_id_key.get()
     return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else None
 
@@ -92,7 +92,10 @@ def current_traceparent() -> str:
 
 
 def save_context() -> dict[str, str]:
-    """Return the current `traceparent`, `tracestate` and `baggage`, if set, to send with a command."""
+    """Return the current W3C trace fields (`traceparent`, `tracestate`, `baggage`) to send to another service.
+
+    Fields that are not set are omitted, and so is an oversized `tracestate`.
+    """
     carrier: dict[str, str] = {}
     _W3C.inject(carrier)
     if len(carrier.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
@@ -101,7 +104,7 @@ def save_context() -> dict[str, str]:
 
 
 def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:
-    """Rebuild an OpenTelemetry context from saved W3C fields. An invalid `traceparent` gives `UNTRACED`."""
+    """Rebuild an OpenTelemetry context from saved W3C fields; it is unsampled if `traceparent` is invalid."""
     fields = {"traceparent": traceparent, "tracestate": tracestate, "baggage": baggage}
     return _W3C.extract({name: value for name, value in fields.items() if value}, UNTRACED)
 
@@ -146,7 +149,7 @@ def use_span(span: Span) -> AbstractContextManager[Span]:
 
 @contextmanager
 def child_span(name: str, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Attributes = None) -> Iterator[Span]:
-    """Run a block in a child of the current span, and record its exception with `record_error`."""
+    """Run a `with` block in a new child of the current tracing span, and record any exception on that child."""
     span = start_child_span(name, kind=kind, attributes=attributes)
     try:
         with use_span(span):
@@ -198,11 +201,11 @@ def add_error_event(span: Span, event: str, code: str, message: str) -> None:
 
 
 def mark_failed(span: Span, code: str, message: str) -> None:
-    """Set the span's status to error. Jaeger shows such a span in red."""
+    """Mark a tracing span as failed, with an error code and message. Jaeger shows such a span in red."""
     span.set_attribute(names.ERROR_TYPE, code)
     span.set_status(StatusCode.ERROR, _sanitise_message(message))
 
 
 def _sanitise_message(message: str) -> str:
-    """Shorten a message and replace lone surrogates, which would make the exporter drop its whole batch."""
+    """Shorten a span's error message and replace lone surrogates, which make the trace exporter drop its batch."""
     return message[:ERROR_MESSAGE_CHARS_MAX].encode(errors="replace").decode()

@@ -51,24 +51,24 @@ class InventoryApplicationService:
     async def deduct(
         self, transaction_id: str, lines: Sequence[DeductionLine], options: CommandOptions = DEFAULT_OPTIONS
     ) -> InventoryCommandResult:
-        """Deduct, hold or prepare stock for a transaction, depending on `options.mode`: all lines or none."""
+        """Deduct stock for all of a transaction's lines or none: at once, as a hold, or for two-phase commit."""
         deduct_command = build_deduct_command(transaction_id, lines, options.mode, options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(deduct_command, options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryCommandResult:
-        """Confirm a transaction's held stock as sold. A prepared deduction must be confirmed in prepare mode."""
+        """Confirm a transaction's held stock as sold or, in prepare mode, commit its two-phase deduction."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
     async def restock(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryCommandResult:
-        """Return a transaction's deducted or held units to stock. A prepared deduction needs prepare mode."""
+        """Return a transaction's deducted or held units to stock or, in prepare mode, roll back its deduction."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
         )
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the audit trail of the inventory service for a transaction."""
+        """Return the audit trail of what the inventory service did for a business transaction, such as an order."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
     async def create_products(self, key: str, products: Sequence[Product]) -> list[Product]:
@@ -89,11 +89,11 @@ class InventoryApplicationService:
         return await self._queries.get_product(sku)
 
     async def get_product(self, sku: str) -> Product:
-        """Return the product with this SKU, or raise `NotFoundError`."""
+        """Return the product with a SKU, including its price and stock, or raise `NotFoundError`."""
         return await self._queries.get_product(validate_field("sku", sku))
 
     async def get_products(self, skus: Sequence[str]) -> list[Product]:
-        """Return the products with these SKUs, omitting unknown ones.
+        """Look up products by a list of SKUs, omitting unknown ones.
 
         Raises:
             InvalidRequestError: If there are more than `LOOKUP_SKUS_MAX` SKUs.

@@ -85,7 +85,7 @@ def update_listing(product: Product, requested: Product) -> Product:
 
 
 def validate_lines(lines: Sequence[DeductionLine]) -> tuple[DeductionLine, ...]:
-    """Validate the number, SKUs and quantities of a deduction's lines, or raise `InvalidRequestError`."""
+    """Validate a stock deduction's number of lines, SKUs and quantities, or raise `InvalidRequestError`."""
     if not 1 <= len(lines) <= LINES_MAX:
         raise InvalidRequestError(f"a deduction must have 1 to {LINES_MAX} lines, not {len(lines)}")
     if len({line.sku for line in lines}) != len(lines):
@@ -98,7 +98,7 @@ def validate_lines(lines: Sequence[DeductionLine]) -> tuple[DeductionLine, ...]:
 
 
 def deduct(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
-    """Return the products with each line's quantity moved from on hand to sold.
+    """Return copies of the ordered products with the ordered quantities moved from on-hand stock to sold.
 
     Raises:
         RejectedError: If any product is unknown or has too little stock.
@@ -110,7 +110,7 @@ def deduct(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product
 
 
 def hold(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
-    """Return the products with each line's quantity moved from on hand to reserved.
+    """Return copies of the ordered products with the ordered quantities moved from on-hand stock to reserved.
 
     Raises:
         RejectedError: If any product is unknown or has too little stock.
@@ -122,7 +122,7 @@ def hold(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
 
 
 def _require_stock(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[tuple[Product, DeductionLine]]:
-    """Pair each line with its product, or raise `RejectedError` for the first line that cannot be filled."""
+    """Pair each order line with its product, or raise `RejectedError` if one is unknown or has too little stock."""
     return [(_require_available(stock.get(line.sku), line), line) for line in lines]
 
 
@@ -138,7 +138,7 @@ def _require_available(product: Product | None, line: DeductionLine) -> Product:
 
 
 def sell(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
-    """Return the products with each line's quantity moved from reserved to sold."""
+    """Return copies of the ordered products with the ordered quantities moved from reserved stock to sold."""
     return [
         replace(product, reserved=product.reserved - line.quantity, sold=product.sold + line.quantity)
         for product, line in _pair_with_products(stock, lines)
@@ -146,7 +146,7 @@ def sell(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
 
 
 def release(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
-    """Return the products with each line's quantity moved from reserved back to on hand."""
+    """Return copies of the ordered products with the ordered quantities moved from reserved stock back to on hand."""
     return [
         replace(product, reserved=product.reserved - line.quantity, on_hand=product.on_hand + line.quantity)
         for product, line in _pair_with_products(stock, lines)
@@ -154,7 +154,7 @@ def release(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Produc
 
 
 def restock(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
-    """Return the products with each line's quantity moved from sold back to on hand."""
+    """Return copies of the ordered products with the ordered quantities moved from sold back to on-hand stock."""
     return [
         replace(product, on_hand=product.on_hand + line.quantity, sold=product.sold - line.quantity)
         for product, line in _pair_with_products(stock, lines)
@@ -179,14 +179,14 @@ TRANSITION_MOVEMENTS: Mapping[tuple[DeductionStatus, DeductionStatus], StockMove
 
 
 def status_after_confirm(status: DeductionStatus | None) -> DeductionStatus:
-    """Return a deduction's status after a confirm. Raise `RejectedError` if there is no deduction."""
+    """Return a stock deduction's status once it is confirmed. Raise `RejectedError` if there is no deduction."""
     if status is None:
         raise RejectedError("the transaction has no held or prepared stock to confirm", code="hold-not-found")
     return STATUS_AFTER_CONFIRM[status]
 
 
 def status_after(status: DeductionStatus | None, operation: Operation) -> DeductionStatus:
-    """Return a deduction's status after a confirm or a compensation.
+    """Return a stock deduction's new status after it is confirmed or undone (restocked).
 
     Raises:
         RejectedError: If there is no deduction to confirm.

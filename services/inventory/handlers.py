@@ -39,7 +39,7 @@ class DeductStock(msgspec.Struct, frozen=True):
 
 
 class ConfirmOrUndoDeduction(msgspec.Struct, frozen=True):
-    """Command payload that confirms or compensates a stock deduction, as the barrier key's operation says."""
+    """Command payload that confirms or undoes a stock deduction. The command's key says which of the two."""
 
 
 class CreateProducts(msgspec.Struct, frozen=True):
@@ -56,7 +56,7 @@ InventoryAction = DeductStock | ConfirmOrUndoDeduction | CreateProducts | Receiv
 
 
 class InventoryCommandResult(msgspec.Struct, frozen=True):
-    """Result of an inventory command: the lines deducted, confirmed or restocked, or the SKUs written."""
+    """Result of an inventory command: the quantities deducted, confirmed or restocked, or the SKUs it wrote."""
 
     lines: tuple[DeductionLine, ...] = ()
     skus: tuple[str, ...] = ()
@@ -88,7 +88,7 @@ def build_completion_command(
 def build_command(
     key: BarrierKey, payload: Any, effect: InventoryAction, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> ParticipantCommand[InventoryAction]:
-    """Build an idempotent inventory command for an action.
+    """Wrap an inventory change, such as a stock deduction, in a command that runs at most once per key.
 
     The fingerprint of `payload` distinguishes a retry from a different request with the same key.
     """
@@ -96,14 +96,14 @@ def build_command(
 
 
 def build_prepared_result(command: ParticipantCommand[InventoryAction]) -> InventoryCommandResult:
-    """Build the result for a retry of a deduction that an earlier attempt has already prepared."""
+    """Build the result for a retried stock deduction that is already prepared for two-phase commit."""
     assert isinstance(command.effect, DeductStock), "only deductions are prepared"
     return InventoryCommandResult(lines=command.effect.lines)
 
 
 @dataclass(slots=True)
 class _BatchState:
-    """In-memory state of an inventory batch: the stock after the commands so far, and the changes to write.
+    """In-memory state of a batch of inventory commands: the stock after those so far, and the changes to write.
 
     `contended` holds the SKUs and transaction ids whose rows another transaction has locked.
     """
@@ -187,7 +187,7 @@ def _deduct(batch: _BatchState, claim_request: BarrierClaimRequest, effect: Dedu
 
 
 def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation: Operation) -> InventoryCommandResult:
-    """Confirm or restock a deduction. The result has no lines if it is missing or already restocked."""
+    """Confirm or undo a stock deduction in memory. The result is empty if it is missing or already restocked."""
     status = status_after(deduction.status if deduction else None, operation)
     if deduction is None or deduction.status is DeductionStatus.RESTOCKED:
         return InventoryCommandResult()
@@ -207,7 +207,7 @@ def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) ->
 
 
 def _affected_skus(command: ParticipantCommand[InventoryAction], deductions: Mapping[str, Deduction]) -> Sequence[str]:
-    """Return the SKUs that a command must lock. A confirm or compensation that moves no stock locks none."""
+    """Return the SKUs of the products that an inventory command must lock, which may be none."""
     match command.effect:
         case DeductStock(lines=lines):
             return [line.sku for line in lines]

@@ -27,7 +27,7 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 
 
 class InventoryComponents:
-    """The wired components of the inventory service, without its HTTP and gRPC servers."""
+    """The inventory service's handlers, queries and use cases, wired together, without the HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
         units = resources.create_unit_factory(partial(InventoryUnitOfWork, clock=resources.clock, ids=resources.ids))

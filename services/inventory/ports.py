@@ -13,7 +13,7 @@ from services.inventory.domain import DeductionLine, DeductionStatus, Product
 
 
 class Deduction(msgspec.Struct, frozen=True):
-    """The stock that one transaction deducted or holds, and its current status."""
+    """A record of the stock that one business transaction, such as an order, deducted or holds, with its status."""
 
     transaction_id: str
     lines: tuple[DeductionLine, ...]
@@ -21,7 +21,7 @@ class Deduction(msgspec.Struct, frozen=True):
 
 
 class NewDeduction(msgspec.Struct, frozen=True):
-    """A stock deduction to insert, with the duration of its lease if it is a hold.
+    """A stock deduction to insert, with the time for which the stock is reserved (its lease) if it is only held.
 
     When the lease expires, the service queries the coordinator for the transaction's outcome.
     """
@@ -39,7 +39,7 @@ class ProductListing(msgspec.Struct, frozen=True):
 
 class ProductRepository(Protocol):
     async def lock(self, skus: Collection[str]) -> tuple[Mapping[str, Product], Collection[str]]:
-        """Lock the products with these SKUs until the unit of work ends, in SKU order to prevent deadlocks.
+        """Lock products by SKU until the database transaction ends, in SKU order to prevent deadlocks.
 
         Returns:
             The existing products by SKU, and the SKUs that were skipped because another transaction has locked them.
@@ -48,7 +48,7 @@ class ProductRepository(Protocol):
         ...
 
     async def save_stock(self, products: Sequence[Product]) -> None:
-        """Store the stock counters of locked products."""
+        """Save the on-hand, reserved, sold and received counts of products that are already locked."""
         ...
 
     async def save_listings(self, products: Sequence[Product]) -> None:
@@ -62,7 +62,7 @@ class ProductRepository(Protocol):
 
 class CataloguePublisher(Protocol):
     async def publish(self, listings: Sequence[ProductListing]) -> None:
-        """Publish a catalogue event for each product listing when the transaction commits."""
+        """Publish a `ProductListed` event for each new or changed product when the database transaction commits."""
         ...
 
 
@@ -70,7 +70,7 @@ class DeductionRepository(Protocol):
     async def add(self, new_deductions: Sequence[NewDeduction]) -> None: ...
 
     async def lock(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Deduction], Collection[str]]:
-        """Lock the deductions of these transactions until the unit of work ends, in key order.
+        """Lock stock deductions by transaction id until the database transaction ends, in id order.
 
         Returns:
             The existing deductions by transaction id, and the ids that were skipped because another database
@@ -79,7 +79,7 @@ class DeductionRepository(Protocol):
         ...
 
     async def save_statuses(self, deductions: Sequence[Deduction]) -> None:
-        """Store the status of locked deductions and clear their leases."""
+        """Save the new status of stock deductions that are already locked, and clear their hold expiry times."""
         ...
 
 
@@ -96,11 +96,11 @@ class UnitOfWork(Protocol):
 
 class Queries(Protocol):
     async def get_product(self, sku: str) -> Product:
-        """Return the product with this SKU, or raise `NotFoundError`."""
+        """Return the product with a SKU, including its price and stock, or raise `NotFoundError`."""
         ...
 
     async def get_products(self, skus: Sequence[str]) -> list[Product]:
-        """Return the products with these SKUs in the given order, omitting unknown ones."""
+        """Look up products by a list of SKUs and return them in that order, omitting unknown ones."""
         ...
 
     async def list_products(self, after: str, limit: int) -> tuple[list[Product], str]:
@@ -108,5 +108,5 @@ class Queries(Protocol):
         ...
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the inventory audit trail of a transaction, which is empty if the transaction is unknown."""
+        """Return the audit trail of a business transaction's stock changes, which is empty for an unknown id."""
         ...

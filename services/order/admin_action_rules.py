@@ -1,4 +1,4 @@
-"""Pure rules that turn an admin action into a saga log entry, an order event or a rejection.
+"""Pure rules that turn an operator's admin action into a saga log entry, an order event or a rejection.
 
 No action can apply an effect twice: `retry` resends commands with the same idempotency keys, `skip` and `close` send no
 command, and `compensate` only prevents the order from being confirmed.
@@ -54,7 +54,9 @@ def validate_request(request: AdminActionRequest) -> AdminActionRequest:
 
 
 def decide_log_entry(request: AdminActionRequest, target: SagaActionTarget, order: Order) -> AdminSagaLogEntry | None:
-    """Return the saga log entry for an admin action, or None if aborting the order is sufficient.
+    """Return the saga log entry that records an operator's retry, skip, compensate or close of a saga.
+
+    Returns None for compensating a saga that is not parked, because aborting its order is sufficient.
 
     Raises:
         ConflictError: If the saga's state does not allow the action, or the action could leave a step outstanding.
@@ -78,9 +80,13 @@ def decide_log_entry(request: AdminActionRequest, target: SagaActionTarget, orde
 
 
 def _decide_compensate_entry(request: AdminActionRequest, target: SagaActionTarget) -> Resumed | None:
-    """Return the saga log entry for `compensate`: `Resumed` if the saga is parked, otherwise None.
+    """Return the saga log entry for an operator's `compensate`: `Resumed` if the saga is parked, otherwise None.
 
-    The resumed saga retries its pivot. The aborted order rejects the pivot, which starts the compensation.
+    The resumed saga retries its pivot, the step that confirms the order. The aborted order rejects that step, which
+    starts the compensation.
+
+    Raises:
+        ConflictError: If the saga is a cancellation or is already compensating.
     """
     state = target.state
     if not target.is_checkout:
@@ -250,9 +256,10 @@ def _close_pending_order(order: Order, code: str, justification: str, at: dateti
 def build_evidence_claim(
     request: AdminActionRequest, target: AdminActionTarget, step: str, order: Order
 ) -> ExpectedParticipantEffects | None:
-    """Return the condition that participants' records must meet for a `skip` or `close`, otherwise None.
+    """Return the effects that participants must report to back an operator's `skip` or `close`, or else None.
 
-    `order` is the order after the action has been applied.
+    For example, after a checkout is closed as rejected, no charge may remain. `order` is the order after the action has
+    been applied.
     """
     match request.action_type:
         case AdminActionType.SKIP:
@@ -266,7 +273,10 @@ def build_evidence_claim(
 
 
 def verify_evidence(claim: ExpectedParticipantEffects, states: Sequence[ParticipantEffectsReport]) -> None:
-    """Raise `ConflictError`, naming the participants, if any participant's state contradicts the evidence."""
+    """Raise `ConflictError`, naming the participants, if their records contradict an operator's evidence.
+
+    A participant whose records could not be fetched counts as contradicting it.
+    """
     contradicting = [state for state in states if claim.is_contradicted_by(state)]
     if contradicting:
         expectation = "the effects must be applied and final" if claim.is_applied else "no effect may remain"

@@ -1,4 +1,4 @@
-"""Types and ports of the admin API, with which operators inspect and repair unfinished transactions."""
+"""Types and ports of the admin API, with which operators inspect and repair stuck checkouts and cancellations."""
 
 import hashlib
 from collections.abc import Sequence
@@ -40,7 +40,10 @@ OUTCOME_BY_ACTION = {
 
 @dataclass(frozen=True, slots=True)
 class AdminActionRequest:
-    """An operator's request to retry, skip, compensate or close a transaction. `key` is its idempotency key."""
+    """An operator's request to retry, skip, compensate or close a checkout or cancellation.
+
+    `key` is the request's idempotency key.
+    """
 
     key: str
     action_type: AdminActionType
@@ -145,11 +148,11 @@ class SagaActionTarget:
         return tuple(name for name in skippable_steps(self.saga, self.state) if not self.is_local(self.saga.step(name)))
 
     def is_local(self, step: Step) -> bool:
-        """Return True if the step's outstanding command runs in the order service itself."""
+        """Return True if a saga step's pending action or compensation runs in the order service itself."""
         return self.get_participant(step) == LOCAL_PARTICIPANT
 
     def get_participant(self, step: Step) -> str:
-        """Return the participant that executes the step's outstanding action or compensation."""
+        """Return the name of the service that executes a saga step's pending action or compensation."""
         make_command = (
             step.compensation if self.state.phase is SagaPhase.PARKED_COMPENSATING and step.compensation else step.do
         )
@@ -178,7 +181,10 @@ AdminActionTarget = SagaActionTarget | UncoordinatedActionTarget
 
 @dataclass(frozen=True, slots=True)
 class TransactionPage:
-    """A page of transaction summaries. `next_after` is the cursor of the next page, or "" on the last page."""
+    """A page of checkout and cancellation summaries for the admin API.
+
+    `next_after` is the cursor of the next page, or "" on the last page.
+    """
 
     transactions: Sequence[TransactionSummary]
     next_after: str
@@ -192,7 +198,7 @@ class AdminActionPage:
 
 @dataclass(frozen=True, slots=True)
 class AdminActionResult:
-    """The result of an admin action: its audit log entry and the transaction's state afterwards."""
+    """The result of an operator's action: its audit log entry and the new state of the checkout or cancellation."""
 
     action: AdminActionRecord
     transaction: TransactionSummary
@@ -200,7 +206,7 @@ class AdminActionResult:
 
 @dataclass(frozen=True, slots=True)
 class ParticipantEffectsReport:
-    """One participant's report of the effects that it still has for an order.
+    """One participant's report of an order's effects that are still in place, such as a charge or a booking.
 
     Attributes:
         active_effects: Descriptions of the effects that are applied and not compensated.
@@ -237,15 +243,18 @@ class ExpectedParticipantEffects:
 
 class ParticipantEffectsReader(Protocol):
     async def fetch(self, order_id: str) -> Sequence[ParticipantEffectsReport]:
-        """Fetch each participant's state for an order. A failure or timeout sets its `unavailable_reason`."""
+        """Ask each participant which effects of an order, such as a charge, are still in place.
+
+        A failure or timeout sets the `unavailable_reason` of that participant's report.
+        """
         ...
 
 
 class AdminQueries(Protocol):
-    """Read-only queries of the admin API, covering transactions of all coordination modes."""
+    """Interface for the admin API's read-only queries on checkouts, cancellations and the audit log."""
 
     async def list_unfinished(self, state: str, limit: int, after: str) -> TransactionPage:
-        """Return a page of unfinished transactions with ids greater than `after`, oldest first.
+        """Return a page of unfinished checkouts and cancellations with ids greater than `after`, oldest first.
 
         Raises:
             InvalidRequestError: If `state` is not in `STATE_FILTERS` or `after` is malformed.
@@ -253,24 +262,27 @@ class AdminQueries(Protocol):
         ...
 
     async def get(self, transaction_id: str) -> TransactionSummary:
-        """Return the summary of one finished or unfinished transaction, or raise `NotFoundError`."""
+        """Return the operator's summary of one checkout or cancellation, finished or not, or raise `NotFoundError`."""
         ...
 
     async def list_actions(self, transaction_id: str, limit: int, before: str) -> AdminActionPage:
-        """Return a page of admin actions, newest first. An empty `transaction_id` selects all transactions."""
+        """Return a page of the audit log of operators' actions, newest first.
+
+        `transaction_id` limits the page to one checkout or cancellation; "" selects all.
+        """
         ...
 
 
 class AdminActionService(Protocol):
     async def execute(self, request: AdminActionRequest) -> AdminActionResult:
-        """Execute an admin action and write its audit log entry in one database transaction.
+        """Execute an operator's retry, skip, compensate or close, and audit it in the same database transaction.
 
-        A retry with the same idempotency key changes nothing. A rejected action is audited too, and does not use up its
-        key.
+        Repeating the request with the same idempotency key changes nothing. A rejected action is audited too, and does
+        not use up its key.
 
         Raises:
             InvalidRequestError: If a field is missing or malformed.
-            NotFoundError: If the transaction does not exist.
+            NotFoundError: If the checkout or cancellation does not exist.
             IdempotencyKeyReusedError: If the key was used with a different request.
             ConflictError: If the transaction's state does not allow the action, or has changed concurrently.
         """

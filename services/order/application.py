@@ -91,7 +91,7 @@ class OrderApplicationService:
         self._in_progress: dict[tuple[str, str], bytes] = {}
 
     async def place(self, order_input: PlaceOrderInput, options: WriteRequestOptions) -> OrderWriteResult:
-        """Store a new order, wait up to `options.wait_seconds` for its decision, and return its latest state.
+        """Store a new order, wait up to `options.wait_seconds` for its checkout to end, and return its latest state.
 
         A retry with the same idempotency key returns the original order.
 
@@ -132,9 +132,10 @@ class OrderApplicationService:
         return result
 
     async def _admit_and_store(self, request: PlaceOrderRequest) -> OrderWriteResult:
-        """Acquire an admission slot and store the order.
+        """Acquire a slot under the concurrency limit for orders (admission control), and store a new order.
 
-        The order holds the slot until it is decided. A duplicate request or a failure releases the slot at once.
+        The order holds the slot until its checkout ends. A duplicate request or a definite failure releases the slot at
+        once.
         """
         order_id, holds_slot = request.command.order_id, False
         await self._admission.acquire(order_id)

@@ -41,7 +41,7 @@ COMPENSATION_DEADLINE_FACTOR = 10
 
 
 class ChoreographyStage(StrEnum):
-    """The stage of a choreographed checkout, as tracked by the order service."""
+    """Enum of the stages of a choreographed checkout: running, aborted, parked for an operator, or ended."""
 
     RUNNING = "running"
     ABORTED = "aborted"
@@ -50,7 +50,7 @@ class ChoreographyStage(StrEnum):
 
 
 def get_stage(order: Order) -> ChoreographyStage:
-    """Derive the stage of a choreographed checkout from its order. Never returns `PARKED`."""
+    """Derive a choreographed checkout's stage (running, aborted or ended, but never parked) from its order."""
     if order.is_decided:
         return ChoreographyStage.ENDED
     return ChoreographyStage.ABORTED if order.abort_code or order.cancel_requested else ChoreographyStage.RUNNING

@@ -268,7 +268,7 @@ def _build_transitions(orders: Mapping[str, Order], results: Sequence[ResultOrEr
 def _evaluate_command(
     command: OrderCommand, order: Order | None, claims: dict[str, BarrierVerdict]
 ) -> OrderStreamAppend | OrderWriteResult | DockyardError:
-    """Evaluate a command and return the event to append, the unchanged order, or an error."""
+    """Evaluate a command against an order, and return the event to append, the unchanged order, or an error."""
     if order is None:
         return NotFoundError(f"order {command.order_id} not found")
     if isinstance(command, RequestOrderCancellation) and not isinstance(claims[command.key], UNPROCESSED_CLAIMS):

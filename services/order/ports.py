@@ -20,7 +20,11 @@ from services.order.saga import CancellationSagaInput, CheckoutSagaInput
 
 
 class OrderStreamAppend(msgspec.Struct, frozen=True):
-    """Events to append to an order's stream, with the expected stream `version` and the order `after` them."""
+    """Events to append to one order's history in the event store.
+
+    `version` is the order's expected current version, which detects concurrent writes. `after` is the order with the
+    events applied.
+    """
 
     after: Order
     version: int
@@ -99,11 +103,11 @@ class OrderRepository(Protocol):
         ...
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
-        """Return the ids of the given orders whose stored events this replica cannot decode."""
+        """Return those of `order_ids` whose stored order events this replica cannot decode."""
         ...
 
     async def append(self, appends: Sequence[OrderStreamAppend]) -> Sequence[Order | None]:
-        """Append events to the orders' streams and add their integration events to the outbox.
+        """Append events to the orders' histories in the event store, and add their integration events to the outbox.
 
         Returns the stored order for each append, or None if it had a version conflict.
         """
@@ -138,7 +142,7 @@ class ChoreographyRepository(Protocol):
         ...
 
     async def lock(self, order_ids: Collection[str]) -> None:
-        """Lock the choreographed checkouts of the given orders until the current transaction ends."""
+        """Lock the rows that track the orders' choreographed checkouts until the database transaction ends."""
         ...
 
     async def update_stages(self, transitions: Sequence[ChoreographyTransition]) -> None:
@@ -146,15 +150,15 @@ class ChoreographyRepository(Protocol):
         ...
 
     async def record_events(self, events: Sequence[ConsumedCheckoutEvent]) -> None:
-        """Lock the checkouts, log their consumed events (at most one per order) and reset their deadlines."""
+        """Lock choreographed checkouts, log the event consumed for each (at most one) and reset their deadlines."""
         ...
 
     async def lock_stalled(self, limit: int) -> Sequence[StalledCheckout]:
-        """Lock and return up to `limit` checkouts whose deadline has passed, earliest deadline first."""
+        """Lock and return up to `limit` choreographed checkouts whose deadline has passed, most overdue first."""
         ...
 
     async def park(self, reasons: Sequence[tuple[str, str]]) -> None:
-        """Park checkouts for an operator, given as (order id, reason) pairs."""
+        """Mark choreographed checkouts as parked (waiting for an operator), given as (order id, reason) pairs."""
         ...
 
 
@@ -183,7 +187,10 @@ class UnitOfWorkFactory(Protocol):
         ...
 
     def notify_committed(self, uow: Any) -> None:
-        """Pass the changes of a unit of work from `join` to the commit listeners. Call this after the commit."""
+        """Pass the changes of a unit of work to the commit listeners, once the caller has committed its transaction.
+
+        Only a unit of work from `join` needs this call.
+        """
         ...
 
     async def has_stalled_checkouts(self) -> bool:

@@ -80,7 +80,7 @@ class ProductAvailabilityView(msgspec.Struct, frozen=True):
 
 
 class TimelineEntryKind(StrEnum):
-    """The source of an entry in an order's timeline."""
+    """Enum of the sources of an entry in an order's timeline, such as the order's events or the saga log."""
 
     EVENT = "event"  # The order's event stream.
     LOG = "log"  # The saga log: attempts and their results.
@@ -112,7 +112,10 @@ class HoldInterval(msgspec.Struct, frozen=True):
 
 
 class ParticipantTimeline(msgspec.Struct, frozen=True):
-    """One participant's part of an order's timeline: its entries, or a placeholder, and its holds."""
+    """One participant's part of an order's timeline: what it did, and when it held resources for the order.
+
+    A placeholder entry stands for records that are unavailable or purged.
+    """
 
     entries: Sequence[TimelineEntry]
     holds: Sequence[HoldInterval] = ()
@@ -141,7 +144,7 @@ class OrderQueries(Protocol):
     """Queries that read orders from the read model or rebuild them from the event store."""
 
     async def get(self, order_id: str, after: int = START_POSITION) -> tuple[OrderView, int]:
-        """Return an order that reflects at least position `after`, and the position that it reflects.
+        """Return an order that is at least as new as event store position `after`, and the position it reflects.
 
         Raises:
             NotFoundError: If the order does not exist.
@@ -187,7 +190,7 @@ class OrderQueries(Protocol):
 
 class TimelineReader(Protocol):
     async def get(self, order_id: str) -> tuple[OrderTimeline, int]:
-        """Return an order's timeline and the position of its last event, or raise `NotFoundError`."""
+        """Return an order's timeline across all services and its last event's position, or raise `NotFoundError`."""
         ...
 
 
@@ -199,7 +202,9 @@ class AuditTrailReader(Protocol):
 
 class CatalogueLoader(Protocol):
     async def ensure_loaded(self, skus: Collection[str]) -> None:
-        """Ensure that the local catalogue contains each of the given products that exists.
+        """Fetch from inventory any products in `skus` that are missing from the local catalogue, and store them.
+
+        SKUs that inventory does not know are ignored.
 
         Raises:
             UnavailableError: If a product is missing and inventory does not respond.
@@ -230,8 +235,9 @@ class OrderSubscription(Protocol):
 
 class OrderSubscriptionSource(Protocol):
     def subscribe(self, order_id: str, *, is_new: bool = False) -> AbstractContextManager[OrderSubscription]:
-        """Subscribe to an order's updates. Enter the context before submitting the command, to miss none.
+        """Return a context manager that subscribes to an order's updates.
 
-        Set `is_new` if the command places the order, so that no other replica can have updates for it yet.
+        To miss no update, enter it before submitting the command that changes the order. Set `is_new` if that command
+        places the order, so that no other replica can have updates for it yet.
         """
         ...

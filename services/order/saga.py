@@ -55,7 +55,7 @@ class BookShipment(msgspec.Struct, frozen=True):
 
 
 def to_checkout_input(order: Order) -> CheckoutSagaInput:
-    """Build the checkout input from an order that is being placed and so still has its card token."""
+    """Build a checkout saga's input from an order that is being placed and so still has its card token."""
     return CheckoutSagaInput(
         order_id=order.order_id,
         customer_id=order.customer_id,
@@ -67,7 +67,7 @@ def to_checkout_input(order: Order) -> CheckoutSagaInput:
 
 
 def _local_command(command: str) -> CommandFactory:
-    """Return a factory for a saga command that the order service executes itself, without an execution mode."""
+    """Return a factory for a saga command that the order service executes itself, such as `confirm-order`."""
     return lambda saga_input, _: SagaCommand("order", command, saga_input.order_id)
 
 

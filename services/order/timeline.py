@@ -61,7 +61,10 @@ class ChoreographyState:
 
 @dataclass(frozen=True, slots=True)
 class LocalTimelineData:
-    """The order service's own data for a timeline. `trace_id` identifies the request that placed the order."""
+    """The order service's own data for an order's timeline: its events and its saga or choreography records.
+
+    `trace_id` identifies the request that placed the order.
+    """
 
     order: Order
     trace_id: str
@@ -107,7 +110,7 @@ def build_timeline(facts: LocalTimelineData, trails: Sequence[ParticipantTimelin
 
 
 def purged_placeholder(now: datetime, service: str) -> TimelineEntry:
-    """Return the timeline entry that replaces a service's purged records."""
+    """Return the placeholder that an order's timeline shows for a service's records that retention has deleted."""
     return TimelineEntry(now, service, "records purged", kind=TimelineEntryKind.PURGED)
 
 
@@ -162,7 +165,10 @@ def _choreography_progress(choreography: ChoreographyState, order: Order) -> Che
 
 
 def _naive_progress(order: Order, last_progress_at: datetime, now: datetime) -> CheckoutProgress:
-    """Infer the progress of a naive checkout, which has no log. After a long inactivity it counts as parked."""
+    """Infer the progress of a naive checkout, which has no log, from its order and the time of its last activity.
+
+    After a long inactivity, an unfinished checkout counts as parked for an operator.
+    """
     if order.is_decided:
         return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "ended")
     if now - last_progress_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):

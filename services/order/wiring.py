@@ -119,7 +119,10 @@ class OrderCoreComponents:
         )
 
     def on_commit(self, committed: CommittedChanges) -> None:
-        """Wake the projector after a commit, and update the scheduler that releases cohorts of orders (ADR 30)."""
+        """Wake the read model's projector after a commit, and report started and finished orders to the scheduler.
+
+        The scheduler uses them to release new orders in groups, called cohorts (ADR 30).
+        """
         self.projector.wake()
         self.cohorts.record_started(order.order_id for order in committed.orders if _is_new(order, CHECKOUT_SAGAS))
         self.cohorts.record_finished(order.order_id for order in committed.orders if order.is_decided)
@@ -188,7 +191,7 @@ def _is_new(order: Order, coordinations: Collection[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class OrderProgressListeners:
-    """The listeners to each order's progress: requests that wait for the order, and admission control."""
+    """The components that react when an order changes: the requests that wait for it, and admission control."""
 
     subscriptions: OrderSubscriptionRegistry
     admission: AdmissionController
@@ -207,7 +210,7 @@ class OrderProgressListeners:
         return cls(OrderSubscriptionRegistry(), admission)
 
     def on_commit(self, orders: Iterable[Order]) -> None:
-        """Wake the requests that wait for the committed orders, and free the admission slots of decided ones."""
+        """Wake the requests that wait for changed orders, and free the admission slots of finished checkouts."""
         for order in orders:
             self.subscriptions.publish(order)
             if order.is_decided:

@@ -22,10 +22,10 @@ from services.payment.ports import Account, LedgerPosting, Queries
 
 
 class PaymentApplicationService:
-    """Use cases of the payment service: charge, capture, refund and account management.
+    """Application service with the payment use cases: charge, capture, refund and account management.
 
-    `lease_ms` is the default lease of an authorisation. When a lease expires, the service queries the coordinator for
-    the transaction's outcome. A command can set its own lease.
+    `lease_ms` is how long an authorisation is held by default before the service asks the coordinator for the
+    transaction's outcome. A command can set its own lease.
     """
 
     def __init__(
@@ -70,21 +70,27 @@ class PaymentApplicationService:
     async def confirm(
         self, transaction_id: str, step: str = CHARGE, options: CommandOptions = DEFAULT_OPTIONS
     ) -> PaymentCommandResult:
-        """Capture a transaction's authorised payment. A prepared charge must be confirmed in prepare mode."""
+        """Capture the payment that was authorised for a transaction, such as a checkout.
+
+        A charge that was prepared for two-phase commit must be confirmed with `options.mode` set to prepare.
+        """
         return await self._dispatcher.execute(build_capture_command(transaction_id, step, options.mode), options)
 
     async def refund(
         self, transaction_id: str, step: str = CHARGE, options: CommandOptions = DEFAULT_OPTIONS
     ) -> PaymentCommandResult:
-        """Refund a transaction's charge or void its authorisation. A prepared charge needs prepare mode."""
+        """Refund the card charge of a transaction, such as a checkout, or void its authorisation.
+
+        A charge that was prepared for two-phase commit must be undone with `options.mode` set to prepare.
+        """
         return await self._dispatcher.execute(build_refund_command(transaction_id, step, options.mode), options)
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the audit trail of the payment service for a transaction."""
+        """Return the audit trail of what the payment service did for a transaction, such as a charge and a refund."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
     async def get_payment(self, payment_id: str) -> Payment:
-        """Return the payment with this id, or raise `NotFoundError`."""
+        """Look up a payment by its id, or raise `NotFoundError`."""
         return await self._queries.get_payment(validate_field("payment_id", payment_id))
 
     async def open_account(self, key: str, account_id: str, name: str) -> Account:

@@ -1,4 +1,4 @@
-"""Commands of the payment service: begin an operation, and settle it with the provider's result."""
+"""Commands of the payment service, which begin an operation or record the payment provider's result for it."""
 
 import msgspec
 
@@ -104,7 +104,7 @@ def build_refund_command(
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode
 ) -> BeginCapture | BeginRefundOrVoid:
-    """Build the command that completes a held or prepared payment: capture to confirm, refund to undo."""
+    """Build the command that completes an authorised payment: capture to confirm, void or refund to undo."""
     build = build_capture_command if operation is Operation.CONFIRM else build_refund_command
     return build(transaction_id, mode=mode)
 
@@ -118,12 +118,16 @@ def build_open_account_command(key: str, account_id: str, name: str) -> OpenAcco
 
 
 def _build_claim_request(key: BarrierKey, payload: str, mode: ExecutionMode) -> BarrierClaimRequest:
-    """Build a command's barrier claim. Raise `InvalidRequestError` if a hold or prepare has the wrong step."""
+    """Build the request that claims a payment command's idempotency record, which detects duplicates.
+
+    Raises:
+        InvalidRequestError: If a command in reserve or prepare mode has a step other than `charge`.
+    """
     if mode is not ExecutionMode.IMMEDIATE and key.step != CHARGE:
         raise InvalidRequestError(f"step must be {CHARGE} in reserve or prepare mode")
     return build_claim_request(key, payload.encode(), mode)
 
 
 def settle_key(command: SettleCommand) -> tuple[str, str]:
-    """Return the (transaction id, step) pair that identifies the payment of a settle command."""
+    """Return the (transaction id, step) pair that identifies the payment to which a provider's result belongs."""
     return command.key.transaction_id, command.key.step

@@ -53,7 +53,7 @@ TRANSITIONS: Mapping[PaymentStatus, frozenset[PaymentStatus]] = {
 
 
 class Payment(msgspec.Struct, frozen=True):
-    """A card payment for one step of a transaction.
+    """A card payment, with its amount and status, for one step of a distributed transaction such as a checkout.
 
     Attributes:
         card: The provider's card token, plain or encrypted for this transaction. It is erased once the charge request
@@ -91,7 +91,7 @@ class ChargeDecline(msgspec.Struct, frozen=True):
 
 
 class AlreadyVoidedVerdict(msgspec.Struct, frozen=True):
-    """The provider's verdict that an authorisation was voided before it arrived, and can never succeed."""
+    """The payment provider's response that a card authorisation can never succeed because its void arrived first."""
 
 
 ProviderVerdict = ChargeApproval | ChargeDecline | AlreadyVoidedVerdict
@@ -108,7 +108,10 @@ class OutcomeWithoutProviderCall(Enum):
 
 
 class PaymentTransitionDecision(msgspec.Struct, frozen=True):
-    """A payment's next state and the command's outcome, which is None if the provider must be called."""
+    """The decision on a payment command: the payment's next state and the command's outcome.
+
+    `outcome` is None if the payment provider must be called first.
+    """
 
     payment: Payment
     outcome: OutcomeWithoutProviderCall | None = None
@@ -250,9 +253,10 @@ def apply_verdict(payment: Payment, verdict: ProviderVerdict) -> tuple[Payment, 
 
 
 def apply_capture(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
-    """Return the payment and its ledger entry after the provider has captured the money.
+    """Return a payment marked as charged, and its ledger entry, after the provider has captured the money.
 
-    A duplicate changes nothing and has no entry.
+    If a refund was requested meanwhile, the payment is marked as refunding instead. A duplicate changes nothing and has
+    no entry.
     """
     if payment.status in {PaymentStatus.CHARGED, PaymentStatus.REFUNDING, PaymentStatus.REFUNDED}:
         return payment, None
@@ -266,7 +270,7 @@ def apply_void(payment: Payment) -> Payment:
 
 
 def apply_refund(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
-    """Return the payment and its ledger entry after the provider has refunded the money.
+    """Return a payment marked as refunded, and its ledger entry, after the provider has refunded the money.
 
     A duplicate changes nothing and has no entry.
     """
@@ -283,7 +287,7 @@ def was_never_authorised(payment: Payment) -> bool:
 
 
 def pending_operation(payment: Payment) -> Operation:
-    """Return the operation (do, confirm or undo) that an unfinished payment must resume with."""
+    """Return how to resume an unfinished payment: do (charge), confirm (capture) or undo (refund or void)."""
     if payment.refund_requested or payment.status in {PaymentStatus.REFUNDING, PaymentStatus.VOIDING}:
         return Operation.UNDO
     return Operation.CONFIRM if payment.status is PaymentStatus.CAPTURING else Operation.DO

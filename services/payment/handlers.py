@@ -1,9 +1,9 @@
-"""Batch handlers for the two database transactions around a payment provider call: begin and settle.
+"""Batch handlers for the database transactions before (begin) and after (settle) a call to the payment provider.
 
 The provider is never called inside a transaction. If a process crashes or a response is lost between the two, a retry
 or the recovery task resumes the payment. That is safe because the payment id is the idempotency key at the provider.
 
-Both transactions store final results in the barrier and publish the deferred events for them.
+Both transactions store final results in the idempotency records (the barrier) and publish the deferred events for them.
 """
 
 from collections.abc import Sequence
@@ -60,7 +60,7 @@ BeginOutcome = PaymentCommandResult | NeedsProviderCallOutcome | DockyardError
 
 
 class _BeginCommandPlan(msgspec.Struct, frozen=True):
-    """The outcome of one begin command and the rows to write for it.
+    """The plan for a payment command before any call to the provider: its outcome and the rows to write.
 
     `payment` is updated, `new_payment` is inserted, and `account` is created or renamed.
     """
@@ -84,34 +84,44 @@ RESULT_BY_OUTCOME = {
 
 
 class PaymentCommandHandlers:
-    """Handlers that begin or settle a batch of payment commands in one database transaction."""
+    """Handlers that record a batch of payment commands, or the provider's results, in one database transaction."""
 
     def __init__(self, units: UnitOfWorkFactory[Any]) -> None:
         self._units = units
 
     async def begin(self, commands: Sequence[BeginCommand]) -> Sequence[BeginOutcome]:
-        """Begin a batch of payment commands in one transaction, waiting for row locks."""
+        """Record a batch of payment commands in one transaction before the provider call, waiting for row locks."""
         async with self._units.open() as unit:
             return await begin(unit, commands)
 
     async def begin_no_wait(self, commands: Sequence[BeginCommand]) -> Sequence[BeginOutcome]:
-        """Begin a batch of payment commands, raising `LockTimeoutError` instead of waiting for a locked row."""
+        """Record a batch of payment commands before the provider is called, without waiting for row locks.
+
+        Raises:
+            LockTimeoutError: If a row is locked.
+        """
         async with self._units.open_no_wait() as unit:
             return await begin(unit, commands)
 
     async def settle(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentCommandResult | DockyardError]:
-        """Settle a batch of payments with the provider's results in one transaction, waiting for row locks."""
+        """Record the provider's results for a batch of payments in one transaction, waiting for row locks."""
         async with self._units.open() as unit:
             return await settle(unit, commands)
 
     async def settle_no_wait(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentCommandResult | DockyardError]:
-        """Settle a batch of payments, raising `LockTimeoutError` instead of waiting for a locked row."""
+        """Record the provider's results for a batch of payments, without waiting for row locks.
+
+        Raises:
+            LockTimeoutError: If a row is locked.
+        """
         async with self._units.open_no_wait() as unit:
             return await settle(unit, commands)
 
 
 async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[BeginOutcome]:
-    """Claim each command in the barrier and record its payment as pending before the provider is called.
+    """Deduplicate a batch of payment commands, and record their payments as pending before the provider is called.
+
+    A command that needs no provider call, such as opening an account, is completed and its result is stored.
 
     Returns:
         For each command: its result, an error, or `NeedsProviderCallOutcome`.
@@ -185,7 +195,7 @@ def _plan_command(command: BeginCommand, claim: BarrierVerdict, existing: Paymen
 def _plan_from_decision(
     existing: Payment | None, decision: PaymentTransitionDecision, *, publish_result: bool = False
 ) -> _BeginCommandPlan:
-    """Convert a domain decision to a plan that has either a final result or a required provider call.
+    """Convert the decision on a payment command to a plan with either a final result or a required provider call.
 
     `publish_result` marks a pending payment so that its outcome is published as an event.
     """
@@ -244,7 +254,7 @@ def _settlement_result(command: SettleCommand, payment: Payment) -> StoredResult
 async def _record_results(
     unit: UnitOfWork, results: Sequence[tuple[BarrierKey, StoredResult[PaymentCommandResult], bool]]
 ) -> None:
-    """Store command results in the barrier, and publish the deferred events of those flagged for publishing."""
+    """Store the results of payment commands for replay to duplicates, and publish the flagged ones as events."""
     await unit.barrier.store_results([(key, msgspec.json.encode(result)) for key, result, _ in results])
     await unit.publisher.publish_deferred(
         [(key, _to_event_outcome(result)) for key, result, publish_result in results if publish_result]
@@ -252,7 +262,7 @@ async def _record_results(
 
 
 def _to_event_outcome(result: StoredResult[PaymentCommandResult]) -> str | RejectedError:
-    """Return the payment id of a successful result, or the rejection of a failed one."""
+    """Return what a payment's result event reports: the payment id on success, or the rejection on failure."""
     return result.done.payment_id if result.done else RejectedError(result.message, code=result.code)
 
 
@@ -261,7 +271,7 @@ def _success_result(payment: Payment) -> StoredResult[PaymentCommandResult]:
 
 
 async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentCommandResult | DockyardError, bool]:
-    """Move an authorised payment to capturing, inside a database transaction that is about to be prepared.
+    """Mark an authorised payment as capturing, in the database transaction that two-phase commit will prepare.
 
     Returns:
         The command's outcome, and True if the payment changed, so that there is something to prepare.
@@ -279,6 +289,6 @@ async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentComma
 
 
 def build_prepared_result(command: BeginCommand) -> PaymentCommandResult:
-    """Build the result for a retry of a charge that an earlier attempt has already prepared."""
+    """Build the result for a retried card charge that an earlier attempt already prepared for two-phase commit."""
     assert isinstance(command, BeginCharge), "only charges are prepared"
     return PaymentCommandResult(command.payment.payment_id, command.payment.amount)

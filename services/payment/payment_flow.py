@@ -1,4 +1,7 @@
-"""End-to-end payment flow: begin in one transaction, call the payment provider, and settle in another."""
+"""The end-to-end payment flow: record a command, call the payment provider, then record the provider's result.
+
+The first and last step, called begin and settle, are separate database transactions.
+"""
 
 import asyncio
 import math
@@ -143,7 +146,7 @@ class PaymentCommandExecutor:
             page = await queries.list_unfinished(before, page[-1], RECOVERY_PAGE_SIZE)
 
     async def resume(self, payment: Payment, *, is_retry: bool = False) -> None:
-        """Resume an unfinished payment in the background, logging errors instead of raising them.
+        """Resume an unfinished charge, capture or refund for a background task, logging errors instead of raising them.
 
         Set `is_retry` if the charge may already have been sent to the provider.
         """
@@ -182,10 +185,10 @@ class PaymentCommandExecutor:
     async def _run_single_flight(
         self, command: BeginCommand, work: Callable[[], Awaitable[PaymentCommandResult]]
     ) -> PaymentCommandResult:
-        """Run the work for a payment command, or join an identical command that is already in flight.
+        """Run the work for a payment command, or share the result of an identical command that is already in flight.
 
-        The single flight covers begin, the provider call and settle. Otherwise a duplicate could read the payment as
-        pending and call the provider after it has been settled.
+        The shared work covers the provider call and the database transactions before and after it. Otherwise a
+        duplicate could read the payment as pending and call the provider after the result has been recorded.
         """
         return await self._single_flight.run((command.claim_request.key, command.claim_request.fingerprint), work)
 
@@ -259,7 +262,7 @@ class PaymentCommandExecutor:
     async def _resolve_in_doubt(self, payment: Payment) -> None:
         """Find out the result of an unfinished charge or capture by repeating it with the same idempotency key.
 
-        A repeated capture is not claimed in the barrier, so a confirm that arrives after the refund has begun finds
+        A repeated capture writes no new idempotency record, so a confirm that arrives after the refund has begun finds
         nothing left to confirm.
         """
         if payment.status is PaymentStatus.CAPTURING:
@@ -303,7 +306,7 @@ class PaymentCommandExecutor:
 
 
 def _provider_span(operation: str, payment: Payment) -> AbstractContextManager[Span]:
-    """Open one client span for a call to the payment provider, including its retries."""
+    """Open one tracing span for a call to the payment provider, including its retries."""
     return child_span(
         f"psp {operation}", kind=SpanKind.CLIENT, attributes={names.TRANSACTION_ID: payment.transaction_id}
     )

@@ -67,7 +67,7 @@ class PaymentRepository(Protocol):
     """Storage of payments, accounts and ledger entries within one database transaction."""
 
     async def lock(self, transactions: Collection[tuple[str, str]]) -> Mapping[tuple[str, str], Payment]:
-        """Lock and return the payments of these (transaction id, step) pairs until the unit of work ends."""
+        """Return payments by (transaction id, step) pair, locking their rows until the database transaction ends."""
         ...
 
     async def add(self, new_payments: Sequence[NewPayment]) -> None:
@@ -86,21 +86,23 @@ class PaymentRepository(Protocol):
 
 
 class EventPublisher(Protocol):
-    """Publisher of the payment service's checkout events, either immediately or after settlement."""
+    """Interface for publishing payment results as checkout events, at once or after the provider has responded."""
 
     async def publish_deferred(self, results: Sequence[tuple[BarrierKey, str | RejectedError]]) -> None:
-        """Publish and delete the deferred events of the given commands, if there are any.
+        """Publish the checkout events that were waiting for the results of payment commands, and delete their rows.
 
-        Each result is a payment id or a rejection.
+        Each result is a payment id or a rejection. A command without a waiting event is ignored.
         """
         ...
 
     async def defer_events(self, deferred: Sequence[tuple[BarrierKey, RuleMatch]]) -> None:
-        """Store the triggering event of each command, so that its result event can be published after settlement."""
+        """Store the checkout event that triggered each payment command, to publish its result when it is known."""
         ...
 
     async def publish(self, outcomes: Sequence[tuple[RuleMatch, str | RejectedError]]) -> None:
-        """Publish the result event for each consumed event, given its payment id or rejection.
+        """Publish the payment result event, such as `PaymentCharged`, that responds to each consumed checkout event.
+
+        Each outcome is a payment id or a rejection.
 
         Raises:
             CompensationRejectedError: If a refund was rejected.
@@ -109,7 +111,7 @@ class EventPublisher(Protocol):
 
 
 class UnitOfWork(Protocol):
-    """The payment repository, barrier and event publisher that share one database transaction."""
+    """Interface to the payment repository, idempotency records and event publisher of one database transaction."""
 
     @property
     def payments(self) -> PaymentRepository: ...
@@ -151,7 +153,7 @@ class Queries(Protocol):
         ...
 
     async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[LedgerPosting], str]:
-        """Return one page of an account's postings, newest first, and the next cursor ("" on the last page).
+        """Return a page of an account's ledger postings, newest first, and the next cursor ("" on the last page).
 
         Raises:
             NotFoundError: If the account does not exist.
@@ -159,7 +161,7 @@ class Queries(Protocol):
         ...
 
     async def get_payment(self, payment_id: str) -> Payment:
-        """Return the payment with this id, or raise `NotFoundError`."""
+        """Look up a payment by its id, or raise `NotFoundError`."""
         ...
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:

@@ -77,7 +77,7 @@ class CaptureOrVoidRequest(msgspec.Struct, frozen=True):
 
 
 class VoidByKeyRequest(msgspec.Struct, frozen=True):
-    """A request to void the authorisation with the idempotency key `key`, even if it arrives later.
+    """A request to void a card authorisation by its idempotency key, or to block it if it has not arrived yet.
 
     Like an ISO 8583 reversal, it repeats the details of the original request, which may never have arrived.
     """
@@ -106,7 +106,7 @@ def parse_card_kind(token: str) -> str:
 
 
 def choose_behaviour(token: str, key: str, previous_attempts: int) -> SimulatedBehaviour:
-    """Choose the simulated behaviour for a charge attempt from the card token and the attempts so far.
+    """Choose whether a simulated charge succeeds, stalls or fails, from its test card and the attempts so far.
 
     Raises:
         InvalidRequestError: If the token is not a known test card.
@@ -132,7 +132,7 @@ def choose_behaviour(token: str, key: str, previous_attempts: int) -> SimulatedB
 
 
 def _choose_failure(key: str, previous_attempts: int) -> SimulatedBehaviour:
-    """Choose between a 503 response and a dropped connection, deterministically for each key and attempt."""
+    """Choose how a flaky test card fails (503 or a dropped connection), deterministically per key and attempt."""
     return (
         SimulatedBehaviour.FAIL if zlib.crc32(f"{key}/{previous_attempts}".encode()) % 2 else SimulatedBehaviour.HANG_UP
     )
@@ -150,7 +150,7 @@ def charge_outcome(request: ChargeRequest, stored: Charge) -> Charge | DockyardE
 
 
 def reversal_outcome(request: VoidByKeyRequest, stored: Charge) -> Charge | DockyardError:
-    """Return the voided charge for a reversal, or an error if the stored charge differs or was captured."""
+    """Return the charge for a request to void it by key, or an error if it does not match or was captured."""
     if not _matches_charge(request, stored):
         return IdempotencyKeyReusedError("this key belongs to a charge with a different reference, amount or currency")
     return capture_or_void_outcome(CaptureOrVoidRequest(stored.charge_id, ChargeStatus.VOIDED), stored)
@@ -162,7 +162,7 @@ def _matches_charge(request: ChargeRequest | VoidByKeyRequest, stored: Charge) -
 
 
 def capture_or_void_outcome(request: CaptureOrVoidRequest, stored: Charge | None) -> Charge | DockyardError:
-    """Return the charge if it has the requested status (captured or voided), and otherwise an error."""
+    """Return a card charge if it has the requested status (captured or voided), and otherwise an error."""
     if stored is None:
         return NotFoundError(f"there is no charge {request.charge_id}")
     if stored.status is not request.status:

@@ -22,7 +22,7 @@ INCOMPLETE_RESPONSE_MESSAGE = "ASGI callable returned without completing respons
 
 @asynccontextmanager
 async def build(settings: PspSettings) -> AsyncIterator[ServiceComponents]:
-    """Open the database and yield the simulated provider's components, closing the database on exit."""
+    """Open the database and yield the simulated payment provider's applications, closing the database on exit."""
     clock = SystemClock()
     logging.getLogger("uvicorn.error").addFilter(lambda record: record.msg != INCOMPLETE_RESPONSE_MESSAGE)
     async with AsyncExitStack() as stack:

@@ -14,5 +14,5 @@ class Queries(Protocol):
         ...
 
     async def find_by_key(self, key: str) -> list[Charge]:
-        """Return a list with the charge that has this idempotency key, or an empty list."""
+        """Look up a card charge by its idempotency key, and return it in a list, which is empty if there is none."""
         ...

@@ -54,32 +54,32 @@ class ShippingApplicationService:
     async def book(
         self, transaction_id: str, address: Address, parcels: int, options: CommandOptions = DEFAULT_OPTIONS
     ) -> ShippingCommandResult:
-        """Book, hold or prepare a shipment for a transaction, depending on `options.mode`."""
+        """Book a shipment for a transaction, such as an order: at once, as a hold, or for two-phase commit."""
         action = BookShipment(address, parcels, self._clock.now(), options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(build_booking_command(transaction_id, action, options.mode), options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingCommandResult:
-        """Confirm a transaction's held shipment. A prepared booking must be confirmed in prepare mode."""
+        """Confirm a transaction's held shipment or, in prepare mode, commit its two-phase booking."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
     async def cancel(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingCommandResult:
-        """Cancel a transaction's booked or held shipment. A prepared booking needs prepare mode."""
+        """Cancel a transaction's booked or held shipment or, in prepare mode, roll back its two-phase booking."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
         )
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the audit trail of the shipping service for a transaction."""
+        """Return the audit trail of what the shipping service did for a business transaction, such as an order."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
     async def get_shipment(self, shipment_id: str) -> Shipment:
-        """Return the shipment with this id, or raise `NotFoundError`."""
+        """Look up a shipment by its id, or raise `NotFoundError`."""
         return await self._queries.get_shipment(validate_field("shipment_id", shipment_id))
 
     async def dispatch(self, key: str, shipment_id: str) -> Shipment:
-        """Dispatch a released shipment, once per idempotency key, and return its current state."""
+        """Hand a confirmed order's shipment to its carrier, once per idempotency key, and return the shipment."""
         effect = DispatchShipment(validate_field("shipment_id", shipment_id), self._clock.now(), current_traceparent())
         await self._submit(key, "dispatch", shipment_id.encode(), effect)
         return await self._queries.get_shipment(shipment_id)

@@ -108,7 +108,7 @@ def bookable_dates(today: date, booking_window_days: int) -> list[date]:
 
 
 def capacity_keys(carrier_zones: Iterable[CarrierZoneCapacity], days: Iterable[date]) -> set[CapacityKey]:
-    """Return the capacity key for every combination of carrier zone and day."""
+    """Return a (carrier id, zone, date) key for each combination of a carrier's delivery zone and a day."""
     days = list(days)
     return {(carrier_zone.carrier_id, carrier_zone.zone, day) for carrier_zone in carrier_zones for day in days}
 
@@ -120,7 +120,7 @@ def choose_slot(
     remaining: Mapping[CapacityKey, int],
     days: Sequence[date],
 ) -> CarrierCapacitySlot:
-    """Choose the shipping slot on the earliest day with enough capacity, preferring the lowest carrier id.
+    """Choose a shipment's carrier and date: the earliest day with enough capacity, then the lowest carrier id.
 
     Raises:
         RejectedError: If no carrier serves the zone, or none has enough capacity on any of the days.
@@ -143,7 +143,7 @@ def find_slot_on_day(
     remaining: Mapping[CapacityKey, int],
     day: date,
 ) -> CarrierCapacitySlot | None:
-    """Return a slot with the first carrier, by id, that has enough capacity on the day, or None."""
+    """Return a shipping slot with the first carrier, by id, that has room for the parcels on one day, or None."""
     for carrier_zone in sorted((item for item in carrier_zones if item.zone == zone), key=lambda item: item.carrier_id):
         if remaining[carrier_zone.carrier_id, zone, day] >= parcels:
             return CarrierCapacitySlot(carrier_zone.carrier_id, zone, day, parcels)
@@ -151,7 +151,7 @@ def find_slot_on_day(
 
 
 def status_after(status: ShipmentStatus | None, operation: Operation) -> ShipmentStatus:
-    """Return a shipment's status after a confirm or a cancellation.
+    """Return a shipment's new status after its booking is confirmed or cancelled.
 
     Cancelling a shipment that does not exist succeeds.
 

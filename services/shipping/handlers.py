@@ -1,4 +1,4 @@
-"""Shipping commands and their batch handler, which runs them in one transaction with separate results."""
+"""Shipping commands and their handler, which runs a batch in one database transaction, with a result for each."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -46,7 +46,7 @@ class BookShipment(msgspec.Struct, frozen=True):
 
 
 class ConfirmOrCancelBooking(msgspec.Struct, frozen=True):
-    """Command payload that confirms or cancels a shipment booking, as the barrier key's operation says."""
+    """Command payload that confirms or cancels a shipment booking. The command's key says which of the two."""
 
 
 class DispatchShipment(msgspec.Struct, frozen=True):
@@ -65,7 +65,7 @@ ShippingAction = BookShipment | ConfirmOrCancelBooking | DispatchShipment | Crea
 
 
 class ShippingCommandResult(msgspec.Struct, frozen=True):
-    """Result of a shipping command. The fields are empty if there was nothing to cancel or confirm."""
+    """Result of a shipping command: the affected shipment's id, carrier and date, each empty if it does not apply."""
 
     shipment_id: str = ""
     carrier_id: str = ""
@@ -99,7 +99,7 @@ def build_completion_command(
 
 
 def build_prepared_result(command: ParticipantCommand[ShippingAction]) -> ShippingCommandResult:
-    """Build the result for a retry of a booking that an earlier attempt has already prepared.
+    """Build the result for a retried shipment booking that is already prepared for two-phase commit.
 
     The prepared row cannot be read, so the result has only the shipment id.
     """
@@ -132,7 +132,7 @@ async def handle_batch(
 def _select_commands(
     commands: Sequence[ParticipantCommand[ShippingAction]], action_type: type[E]
 ) -> dict[int, tuple[BarrierClaimRequest, E]]:
-    """Return the commands whose payload is an instance of `action_type`, keyed by their index in the batch."""
+    """Select the shipping commands of one payload type from a batch, keyed by their index in the batch."""
     return {
         index: (command.claim_request, command.effect)
         for index, command in enumerate(commands)
@@ -203,7 +203,7 @@ async def _apply_completions(
 
 @dataclass(slots=True)
 class _LockedCapacity:
-    """In-memory view of the carrier capacity that a shipping batch has locked.
+    """In-memory copy of the carrier capacity rows that a batch of shipping commands has locked.
 
     Attributes:
         days: The dates that can be booked.
@@ -226,7 +226,7 @@ class _LockedCapacity:
 async def _book_shipments(
     unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, BookShipment]], capacity: _LockedCapacity
 ) -> OutcomesByIndex:
-    """Assign the earliest free slot to each booking in order, and insert the new shipments."""
+    """Assign the earliest free carrier slot to each booking, or reject it, and insert the new shipments."""
     contended_zones = {zone for _, zone, _ in capacity.contended}
     outcomes: OutcomesByIndex = {}
     new_shipments: list[NewShipment] = []
@@ -274,7 +274,7 @@ async def _lock_capacity(
 async def _lock_until_free_slot(
     unit: UnitOfWork, booking: BookShipment, carrier_zones: Sequence[CarrierZoneCapacity], days: Sequence[date]
 ) -> tuple[dict[CapacityKey, int], Collection[CapacityKey]]:
-    """Lock capacity one day at a time, stopping at the first day that has a free slot or a contended row.
+    """Lock carrier capacity day by day, until a day has room for a shipment or is locked by another transaction.
 
     A prepared transaction holds its locks until the coordinator decides, so it should lock as few days as possible.
     """
@@ -308,7 +308,7 @@ def _success_result(shipment: Shipment) -> StoredResult[ShippingCommandResult]:
 async def _dispatch_shipments(
     unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, DispatchShipment]]
 ) -> OutcomesByIndex:
-    """Mark each released shipment as dispatched and publish a `ShipmentDispatched` event for it."""
+    """Mark shipments as dispatched and publish their events. An unknown or unreleased shipment gets an error."""
     return {index: await _dispatch_shipment(unit, effect) for index, (_, effect) in requests.items()}
 
 

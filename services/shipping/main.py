@@ -29,7 +29,7 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 
 
 class ShippingComponents:
-    """The wired components of the shipping service, without its HTTP and gRPC servers."""
+    """The shipping service's handlers, queries and use cases, wired together, without the HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[ShippingSettings]) -> None:
         units = resources.create_unit_factory(partial(ShippingUnitOfWork, ids=resources.ids))

@@ -14,7 +14,7 @@ from services.shipping.domain import CapacityKey, CarrierCapacitySlot, CarrierZo
 
 
 class Shipment(msgspec.Struct, frozen=True):
-    """The shipment of one transaction. `address` is the delivery address as JSON."""
+    """A stored shipment for one business transaction, such as an order. `address` is the delivery address as JSON."""
 
     shipment_id: str
     transaction_id: str
@@ -26,7 +26,7 @@ class Shipment(msgspec.Struct, frozen=True):
 
 
 class NewShipment(msgspec.Struct, frozen=True):
-    """A shipment to insert, with the duration of its lease if it is a hold.
+    """A shipment to insert, with the time for which its capacity is reserved (its lease) if it is only held.
 
     When the lease expires, the service queries the coordinator for the transaction's outcome.
     """
@@ -37,7 +37,7 @@ class NewShipment(msgspec.Struct, frozen=True):
 
 class ShippingRepository(Protocol):
     async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZoneCapacity]:
-        """Return the configured parcels-per-day limit of each carrier for each of the given destination zones.
+        """Return each carrier's configured parcels-per-day limit for the requested destination zones.
 
         There is one item per carrier and zone that it serves. Existing bookings are not subtracted.
         """
@@ -57,13 +57,13 @@ class ShippingRepository(Protocol):
         ...
 
     async def adjust_booked(self, parcels: Mapping[CapacityKey, int]) -> None:
-        """Add parcels to the booked count of locked capacity rows. A negative number frees capacity."""
+        """Add parcels to the booked count of carriers' daily capacity rows. A negative number frees capacity."""
         ...
 
     async def add_shipments(self, new_shipments: Sequence[NewShipment]) -> None: ...
 
     async def lock_shipments(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Shipment], Collection[str]]:
-        """Lock the shipments of these transactions until the unit of work ends, in key order.
+        """Lock shipments by transaction id until the database transaction ends, in id order.
 
         Returns:
             The existing shipments by transaction id, and the ids that were skipped because another database transaction
@@ -72,13 +72,13 @@ class ShippingRepository(Protocol):
         ...
 
     async def save_statuses(self, shipments: Sequence[Shipment]) -> None:
-        """Store the status of locked shipments and clear their leases."""
+        """Save the new status of shipments that are already locked, and clear their hold expiry times."""
         ...
 
     async def lock_shipment(self, shipment_id: str) -> Shipment | None: ...
 
     async def dispatch(self, shipment: Shipment, at: datetime, traceparent: str) -> None:
-        """Mark a shipment as dispatched and publish `ShipmentDispatched` with the given trace context."""
+        """Mark a shipment as dispatched and publish a `ShipmentDispatched` event in the request's trace."""
         ...
 
     async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZoneCapacity]) -> None:
@@ -87,7 +87,7 @@ class ShippingRepository(Protocol):
 
 
 class UnitOfWork(Protocol):
-    """Access to the shipping repository within one database transaction."""
+    """The interface of a unit of work that gives access to carriers and shipments in one database transaction."""
 
     @property
     def shipping(self) -> ShippingRepository: ...
@@ -95,7 +95,7 @@ class UnitOfWork(Protocol):
 
 class Queries(Protocol):
     async def get_shipment(self, shipment_id: str) -> Shipment:
-        """Return the shipment with this id, or raise `NotFoundError`."""
+        """Look up a shipment by its id, or raise `NotFoundError`."""
         ...
 
     async def list_carriers(
@@ -105,5 +105,5 @@ class Queries(Protocol):
         ...
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the shipping audit trail of a transaction, which is empty if the transaction is unknown."""
+        """Return the audit trail of a business transaction's shipment booking, which is empty for an unknown id."""
         ...

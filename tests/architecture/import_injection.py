@@ -27,7 +27,7 @@ VERDICT = re.compile(r"^(?P<name>.+?) (?P<verdict>KEPT|BROKEN)(?: |$)", re.MULTI
 
 @dataclass(frozen=True, slots=True, order=True)
 class InjectedImport:
-    """An import of one module by another. Both fields are full module names."""
+    """An import statement that a test adds to a copy of the source to break an import rule, as two module names."""
 
     importer: str
     imported: str
@@ -44,13 +44,13 @@ class ImportLinterResult:
     report: str
 
     def reports(self, injected: InjectedImport) -> bool:
-        """Return whether the linter's output lists this import as a violation."""
+        """Return whether import-linter's output lists an injected import as a violation."""
         return re.search(rf"{re.escape(str(injected))} \(l\.", self.report) is not None
 
 
 @dataclass(frozen=True, slots=True)
 class SourceTreeCopy:
-    """A disposable copy of the source packages and their import contracts."""
+    """A disposable copy of the source packages and their import-linter rules, which a test can modify and lint."""
 
     path: Path
 
@@ -72,13 +72,13 @@ class SourceTreeCopy:
         return ImportLinterResult(broken, completed.stdout)
 
     def write(self, module: str, text: str = "") -> None:
-        """Create or overwrite a module with the given source text."""
+        """Create or overwrite a module in the copied source tree, with `text` as its source."""
         path = self.path.joinpath(*module.split(".")).with_suffix(".py")
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
 
     def inject(self, imports: Iterable[InjectedImport]) -> None:
-        """Append each import to its importing module. Missing importers and `injected` modules are created."""
+        """Append imports to modules of the copied source tree, creating missing test modules."""
         for injected in imports:
             path = self.path.joinpath(*injected.importer.split(".")).with_suffix(".py")
             text = path.read_text() if path.exists() else ""
@@ -97,7 +97,7 @@ class SourceTreeCopy:
         return sorted(f"{package}.{name}" for name in names - {"__init__"})
 
     def matching(self, expression: str) -> list[str]:
-        """Return the modules that match a contract's module expression, where `*` matches one name component."""
+        """Return the modules that match an import-linter pattern such as `services.*.domain`."""
         found = [""]
         for part in expression.split("."):
             if part != "*":
@@ -127,7 +127,7 @@ def is_external(module: str) -> bool:
 
 
 def forbidden_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
-    """Yield direct imports that violate a `forbidden` contract.
+    """Yield direct imports that violate an import-linter contract of type `forbidden`.
 
     Every source module imports the first forbidden module, and the first source module imports all of them.
     """
@@ -140,7 +140,7 @@ def forbidden_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iter
 
 
 def indirect_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
-    """Yield imports that violate a `forbidden` contract, including indirect ones.
+    """Yield direct and indirect imports that violate an import-linter contract of type `forbidden`.
 
     Every source module imports the first forbidden module. The order domain reaches the others through a library.
     """
@@ -156,14 +156,14 @@ def indirect_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Itera
 
 
 def independent_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
-    """Yield imports that violate an `independence` contract: each module imports the next, in a cycle."""
+    """Yield imports that violate an import-linter `independence` contract: each module imports the next."""
     modules = [module for expression in contract["modules"] for module in tree.matching(expression)]
     for module, next_module in zip(modules, [*modules[1:], modules[0]], strict=True):
         yield InjectedImport(tree.injection_module(module), tree.injection_module(next_module))
 
 
 def layer_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
-    """Yield imports that violate a `layers` contract: each layer imports its siblings and all higher layers."""
+    """Yield imports that violate an import-linter `layers` contract, from each layer to its siblings and above."""
     containers = [module for expression in contract.get("containers", [""]) for module in tree.matching(expression)]
     for container in containers or [""]:
         above: list[str] = []
@@ -179,7 +179,7 @@ def layer_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator
 
 
 def layer_modules(layer: str, container: str) -> list[str]:
-    """Return the modules in one layer of a `layers` contract. `(entrypoints) | (adapters)` has two."""
+    """Return the modules in one layer of an import-linter contract, such as the two in `(entrypoints) | (adapters)`."""
     names = (name.strip(" ()") for name in layer.split("|"))
     return [f"{container}.{name}".lstrip(".") for name in names]
 

@@ -39,7 +39,7 @@ def text_files() -> Iterator[tuple[str, str]]:
 
 
 def modules(*packages: str) -> Iterator[tuple[str, ast.Module]]:
-    """Yield the relative path and syntax tree of every hand-written module in these packages (default: all)."""
+    """Yield the relative path and syntax tree of every hand-written module in `packages` (default: all)."""
     for path in files():
         relative = path.relative_to(ROOT)
         if (

@@ -1,4 +1,4 @@
-"""Tests that each import contract holds, and that an injected violation breaks that contract and no other."""
+"""Tests that each import-linter contract holds, and that an injected violation breaks that contract and no other."""
 
 import importlib.util
 from collections.abc import Iterator, Mapping, Sequence
@@ -88,7 +88,7 @@ def tree(tmp_path: Path) -> SourceTreeCopy:
 
 
 def module_expressions(contract_id: str) -> Iterator[str]:
-    """Yield every module expression in an import contract."""
+    """Yield every module name or wildcard pattern that an import-linter contract lists."""
     contract = CONTRACTS[contract_id]
     for field in ("source_modules", "forbidden_modules", "modules", "containers"):
         yield from contract.get(field, [])
@@ -99,7 +99,7 @@ def contracts_of_type(type_name: str) -> list[str]:
 
 
 def assert_breaks_only(tree: SourceTreeCopy, contract_id: str, injected: list[InjectedImport]) -> None:
-    """Inject the imports, and assert that the linter reports each one and that only this contract breaks."""
+    """Add forbidden imports to a source copy, and assert that import-linter reports each, under `contract_id` only."""
     assert injected, f"no imports to inject for {contract_id}"
     tree.inject(injected)
     result = tree.lint()
@@ -163,7 +163,10 @@ def test_a_library_without_a_layer_is_reported(tree: SourceTreeCopy) -> None:
 def test_single_library_contracts_cover_all_other_libraries(
     tree: SourceTreeCopy, contract_id: str, allowed: str
 ) -> None:
-    """`libs.kernel` is covered by the stricter `pure-cores` contract, and `libs.topology` is only data."""
+    """Check that the import rules that confine network and Redis access to one library cover all other libraries.
+
+    `libs.kernel` is covered by the stricter `pure-cores` contract, and `libs.topology` is only data.
+    """
     assert {*CONTRACTS[contract_id]["source_modules"], allowed, "libs.kernel", "libs.topology"} == set(
         tree.children("libs")
     )
@@ -194,7 +197,7 @@ def test_every_layer_exists_somewhere(tree: SourceTreeCopy, contract_id: str) ->
 
 
 def test_every_source_file_is_in_a_package() -> None:
-    """import-linter silently ignores a directory without `__init__.py`."""
+    """Check that every source directory has an `__init__.py`, without which import-linter silently ignores it."""
     scripts = {"versions", "alembic_env"}  # Alembic loads these by path
     for package in PACKAGES:
         for source in (ROOT / package).rglob("*.py"):

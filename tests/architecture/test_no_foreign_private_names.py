@@ -56,8 +56,8 @@ def foreign_private_names(tree: ast.Module, inherited: frozenset[str] = frozense
     """Yield the private names that a module imports from another package, or accesses without defining them.
 
     Args:
-        tree: The module.
-        inherited: Attributes that `self` may have from a base class in another of our modules.
+        tree: The syntax tree to search.
+        inherited: Attributes to allow on `self`, because a base class in another of our modules may define them.
     """
     own = set(own_attributes(tree))
     for node in ast.walk(tree):

@@ -57,7 +57,10 @@ def test_generated_stubs_match_the_proto_files() -> None:
 
 
 def test_a_third_party_package_named_proto_does_not_conflict(tmp_path: Path) -> None:
-    """proto-plus, a dependency of the Google Cloud clients, installs a top-level package named `proto`."""
+    """Check that the CLI and services still import when a third-party package named `proto` is installed.
+
+    proto-plus, a dependency of the Google Cloud clients, installs such a package.
+    """
     (tmp_path / "proto").mkdir()
     (tmp_path / "proto/__init__.py").write_text("raise ImportError('this is not Dockyard')")
     mains = [".".join(main.relative_to(ROOT).with_suffix("").parts) for main in ROOT.glob("services/*/main.py")]

@@ -1,4 +1,4 @@
-"""Checks of dependency pins, Make targets, ADRs and documentation links, and a scan for committed secrets."""
+"""Tests of the repository itself: pinned dependencies, valid Make targets, ADRs and links, and no secrets."""
 
 import re
 import subprocess
@@ -50,7 +50,7 @@ def pinned_versions(name: str) -> dict[str, str]:
 
 
 def project_requirements(*extras: str) -> list[Requirement]:
-    """Return the dependencies that pyproject.toml declares, including those of the given extras."""
+    """Return the dependencies that pyproject.toml declares, including the optional groups named in `extras`."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     lists = [project["dependencies"], *(project["optional-dependencies"][extra] for extra in extras)]
     return [Requirement(text) for group in lists for text in group]

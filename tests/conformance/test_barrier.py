@@ -1,4 +1,4 @@
-"""Conformance suite for idempotency barriers: an effect happens at most once, and never after its compensation."""
+"""Conformance tests for idempotency stores (barriers): a command runs at most once, never after its compensation."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -33,7 +33,7 @@ CONFIRM = BarrierKey("ord_1", "charge", Operation.CONFIRM)
 
 
 class AutocommitBarrier(Protocol):
-    """The interface of an idempotency barrier under test, which commits each call in a separate transaction."""
+    """The interface of an idempotency store (barrier) under test, which commits each call separately."""
 
     async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]: ...
 
@@ -157,7 +157,7 @@ async def test_a_do_and_its_undo_never_share_a_batch(barrier: AutocommitBarrier)
 async def test_concurrent_duplicate_waits_and_replays_the_result(
     postgres: AutocommitPostgresBarrier,
 ) -> None:
-    """Check that a duplicate claim waits for the uncommitted first claim, and then gets its stored result.
+    """Check that a duplicate request waits for the first one to commit its idempotency key, then gets its result.
 
     A barrier that checks for a row and then inserts it would miss this duplicate.
     """

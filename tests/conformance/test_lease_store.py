@@ -1,4 +1,4 @@
-"""Conformance suite for implementations of `libs.cluster.lease_store.LeaseStore`."""
+"""Conformance tests for the stores (memory, PostgreSQL, etcd) of the expiring leases that track live replicas."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -1,4 +1,4 @@
-"""Conformance suite for implementations of `libs.saga.log.SagaLog`, plus tests specific to PostgreSQL."""
+"""Conformance tests for the in-memory and PostgreSQL logs of saga progress, plus tests specific to PostgreSQL."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

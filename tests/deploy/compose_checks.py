@@ -72,7 +72,10 @@ def test_image_contains_exactly_the_pinned_packages(docker: DockerCli) -> None:
 
 
 def test_readme_docker_commands_work(docker: DockerCli) -> None:
-    """Run the README's Docker commands with prebuilt images, because Compose cannot build the offline base images."""
+    """Check that the README's Docker commands work.
+
+    The test uses prebuilt images, because Compose cannot build the offline base images.
+    """
     project = ComposeProject(docker, "dockyard-readme", (88, 98))
     try:
         for command in quick_start_commands("docker"):
@@ -99,7 +102,7 @@ def test_seeding_can_be_skipped(docker: DockerCli) -> None:
 
 @pytest.fixture(scope="module")
 def next_version(docker: DockerCli, tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Build images that have one more migration per service than this checkout, and return their version tag."""
+    """Build Docker images with one extra migration per service, to test an upgrade, and return their version tag."""
     tree = tmp_path_factory.mktemp("next") / "tree"
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True).stdout
     for name in listed.decode().split("\0")[:-1]:
@@ -117,7 +120,7 @@ def next_version(docker: DockerCli, tmp_path_factory: pytest.TempPathFactory) ->
 
 @contextmanager
 def background_orders(project: ComposeProject, directory: Path) -> Iterator[list[dict[str, Any]]]:
-    """Place orders from the host for the duration of a `with` block, and yield the list of demo summaries."""
+    """Run `dockyard demo` repeatedly during a `with` block to place orders, and yield the list of its summaries."""
     target = project.write_target(directory)
 
     def order() -> dict[str, Any]:
@@ -158,14 +161,14 @@ def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[d
 
 
 def roll_out(project: ComposeProject, version: str) -> None:
-    """Migrate and replace each service in turn with the given image version."""
+    """Deploy an image version to a Compose project, by migrating and replacing one service at a time."""
     project.environ["DOCKYARD_VERSION"] = version
     for service in SERVICES:
         project.replace(f"{service.name}-schema", service.name)
 
 
 def find_failures(summary: Mapping[str, Any]) -> list[str]:
-    """Return the failed requests and the unexpected order outcomes of a demo summary."""
+    """Return the failed requests and the unexpected order outcomes from the JSON output of `dockyard demo`."""
     return [*summary["failed"], *summary["unexpected_outcomes"]]
 
 

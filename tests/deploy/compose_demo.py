@@ -26,7 +26,7 @@ def report(message: str) -> None:
 
 
 def run_demo(project: ComposeProject, directory: Path) -> dict[str, Any]:
-    """Run the demo while killing services, and return its summary together with the audit's results."""
+    """Place the demo's orders while killing services, and return its summary with the consistency audit's results."""
     arguments = ("demo", "--orders", str(ORDERS), "--json", "--target", str(project.write_target(directory)))
     demo = subprocess.Popen(
         [sys.executable, "-m", "dockyard", *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True

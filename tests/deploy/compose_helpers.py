@@ -51,7 +51,7 @@ class DockerCli:
         return _check_output([self.client, *arguments], environ)
 
     def build(self, version: str = "local", tree: Path = ROOT) -> None:
-        """Build the service image and the CLI image from a checkout."""
+        """Build the Docker images of the services and the CLI from the source directory `tree`, tagged `version`."""
         _check_output([str(tree / "deploy" / "images")], {"DOCKER": self.client, "DOCKYARD_VERSION": version})
 
 
@@ -153,7 +153,7 @@ class ComposeProject:
         return pid
 
     def write_target(self, directory: Path) -> Path:
-        """Write a `--target` file for a CLI on the host, and return its path.
+        """Write the JSON file of service addresses that the CLI's `--target` option reads, and return its path.
 
         The file has no database URLs, because the host cannot reach the databases.
         """

@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="session")
 def k8s(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a temporary copy of k8s/ with the generated secrets that the dev overlay needs."""
+    """Return a temporary copy of the Kubernetes manifests (k8s/), with generated secrets for the dev overlay."""
     copy = tmp_path_factory.mktemp("kubernetes") / "k8s"
     shutil.copytree(ROOT / "k8s", copy, ignore=shutil.ignore_patterns("secrets"))
     SecretsDirectory(copy / "overlays/dev/secrets").generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))

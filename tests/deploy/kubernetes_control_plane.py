@@ -29,7 +29,7 @@ Manifest = dict[str, Any]
 
 
 def build_binaries() -> Path:
-    """Return the directory with the control plane binaries. The first call builds them, in up to an hour."""
+    """Return the directory with the Kubernetes control plane binaries. The first call builds them, in up to an hour."""
     module = cache_directory(f"kubernetes-{VERSION}")
     bin_dir = module / "bin"
     if not bin_dir.exists():

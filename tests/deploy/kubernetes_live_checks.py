@@ -32,7 +32,7 @@ def overlay(request: pytest.FixtureRequest, k8s: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubectlClient]:
-    """Yield a cluster to which the overlay has been applied without warnings."""
+    """Yield a kubectl client for a test cluster to which a Kustomize overlay has been applied without warnings."""
     if not shutil.which("go"):
         pytest.skip("Go is not installed")
     with run_cluster(build_binaries(), tmp_path_factory.mktemp("cluster")) as started:
@@ -53,7 +53,7 @@ def create_secrets(cluster: KubectlClient, directory: Path) -> None:
 
 
 def wait_for_pods(cluster: KubectlClient, pods: dict[str, int]) -> None:
-    """Wait until the cluster has exactly the given pods, all ready and up to date."""
+    """Mark Kubernetes pods as ready until each app has the number in `pods` and every rollout is done."""
 
     def is_settled() -> bool:
         cluster.mark_pods_ready()
@@ -81,7 +81,7 @@ def test_pods_are_admitted_and_apply_is_idempotent(applied: KubectlClient, overl
 
 
 def upgrade(cluster: KubectlClient, overlay: Path) -> None:
-    """Apply an overlay after removing the Jobs of the previous version, because a Job is immutable."""
+    """Apply a Kustomize overlay after removing the Jobs of the previous version, because a Job is immutable."""
     cluster.complete_job("databases")
     cluster.kubectl("wait", "--for=delete", "job/databases", "--timeout=2m")
     cluster.kubectl("delete", "job/seed", "--ignore-not-found", "--cascade=foreground")

@@ -52,7 +52,7 @@ def run(*command: str, cwd: Path = ROOT) -> str:
 
 @pytest.fixture(scope="session")
 def tree(k8s: Path) -> Path:
-    """Build each overlay into OVERLAY.yaml in the copy of k8s/, and return that directory."""
+    """Render each Kustomize overlay to a YAML file in the temporary copy of k8s/, and return that directory."""
     (k8s / "overlays/dev-with-all").mkdir()
     (k8s / "overlays/dev-with-all/kustomization.yaml").write_text(yaml.safe_dump(ALL_COMPONENTS_OVERLAY))
     for overlay in OVERLAYS:
@@ -101,7 +101,7 @@ def app_name(pod: Manifest) -> str:
 
 
 def test_readme_kubernetes_commands_work(tmp_path: Path) -> None:
-    """Run the README's Kubernetes commands, but skip `make` and only build the overlay instead of applying it."""
+    """Check that the README's Kubernetes commands work, without running `make` or applying the manifests."""
     shutil.copytree(ROOT / "k8s", tmp_path / "k8s", ignore=shutil.ignore_patterns("secrets"))
     (tmp_path / ".venv").symlink_to(ROOT / ".venv")
     prepare, make_secrets, apply = quick_start_commands("kubectl")

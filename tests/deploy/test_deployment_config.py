@@ -1,4 +1,4 @@
-"""Checks that docker-compose.yml and k8s/ match the services' settings, ports and secrets, and each other."""
+"""Tests that docker-compose.yml and k8s/ match the services' settings, ports and secrets, and each other."""
 
 import os
 import re
@@ -33,7 +33,7 @@ def compose_service(service: str) -> dict[str, Any]:
 
 
 def manifest_directory(service: str) -> str:
-    """Return the directory of a service's manifests. The simulated payment provider is outside the base."""
+    """Return the directory of a service's Kubernetes manifests: k8s/psp for the payment simulator, else k8s/base."""
     return "k8s/psp" if service == "psp" else "k8s/base"
 
 
@@ -44,7 +44,7 @@ def find_manifest(service: str, kind: str, name: str = "") -> dict[str, Any]:
 
 
 def kubernetes_environ(service: str, overlay: str) -> dict[str, str]:
-    """Return a service's environment variables from its .env file and from the overlay."""
+    """Return a service's environment variables in Kubernetes: its .env file plus a Kustomize overlay's values."""
     lines = (ROOT / manifest_directory(service) / f"{service}.env").read_text().splitlines()
     for generator in load_yaml(f"k8s/overlays/{overlay}/kustomization.yaml")[0]["configMapGenerator"]:
         if generator["name"] == service:
@@ -114,7 +114,10 @@ def transitive_dependencies(service: str) -> set[str]:
 
 
 def test_compose_builds_each_image_once() -> None:
-    """Concurrent builds of one tag fail on the containerd image store with "image already exists"."""
+    """Check that exactly one Compose service builds each image, and that the others do not try to pull it.
+
+    Concurrent builds of one tag fail on the containerd image store with "image already exists".
+    """
     services = load_yaml("docker-compose.yml")[0]["services"]
     built = [service["image"] for service in services.values() if "build" in service]
     assert len(built) == len(set(built))

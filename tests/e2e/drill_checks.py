@@ -1,4 +1,4 @@
-"""Tests that run every drill, with its control group, in its shortest form.
+"""Tests that every failure and overload drill passes, in a short run that includes its unprotected control run.
 
 Each drill saturates the machine for minutes, so `make test-drills` runs this file and `make test` does not.
 """

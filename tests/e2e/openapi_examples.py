@@ -22,7 +22,7 @@ class OpenApiExampleRequest:
     body: Any
 
     def arguments(self, base_url: str, generated_ids: Mapping[str, str], **headers: str) -> dict[str, Any]:
-        """Return the keyword arguments for `httpx.Client.request`."""
+        """Return the keyword arguments with which `httpx.Client.request` sends an OpenAPI example request."""
         return {
             "method": self.method,
             "url": base_url + self.path.format_map({**self.path_values, **generated_ids}),
@@ -33,14 +33,14 @@ class OpenApiExampleRequest:
 
 
 def operations(document: Mapping[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
-    """Yield the path, method and definition of each operation, in document order."""
+    """Yield the path, HTTP method and definition of each operation in an OpenAPI document, in order."""
     for path, methods in document["paths"].items():
         for method, operation in methods.items():
             yield path, method, operation
 
 
 def example_requests(document: Mapping[str, Any]) -> Iterator[OpenApiExampleRequest]:
-    """Yield one request per operation. Fails if a field or required parameter lacks an example or a description."""
+    """Yield an example request for each OpenAPI operation. Fail if a field or required parameter is undocumented."""
     for path, method, operation in operations(document):
         values: dict[str, dict[str, str]] = {"path": {}, "query": {}, "header": {}}
         for parameter in operation.get("parameters", ()):

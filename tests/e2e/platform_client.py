@@ -99,7 +99,7 @@ class PlatformClient:
         }
 
     def wait_for_status(self, order_id: str, status: str) -> dict[str, Any]:
-        """Poll an order until the read model shows the given status, and return the order."""
+        """Poll an order over HTTP until it has `status`, and return the order. Fail the test on a timeout."""
         order: dict[str, Any] = {}
 
         def has_status() -> bool:

@@ -41,7 +41,7 @@ GARBAGE = (b"\xff", b"\x0a\xff\xff\xff\xff\x0f", b"\x08", b"\x0a\x02\xc3\x28", b
 
 
 def random_message(descriptor: Descriptor, rng: Random, depth: int = 0) -> Message:
-    """Build a message of the given type with random values in most of its fields."""
+    """Build a protobuf message of the type in `descriptor`, with random values in most fields, for fuzzing."""
     message = GetMessageClass(descriptor)()
     for field in descriptor.fields:
         if rng.random() < ABSENT_PROBABILITY:

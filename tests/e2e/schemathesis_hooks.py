@@ -33,7 +33,10 @@ AS_OF_PARAMETER = "as_of"
 
 @schemathesis.check
 def accepts_documented_requests(context: CheckContext, response: Response, case: Case[Any]) -> bool | None:
-    """Run Schemathesis's `positive_data_acceptance` check, but allow rejections that no schema can predict."""
+    """Check that the API accepts a request that its OpenAPI document allows, as a Schemathesis check.
+
+    Rejections that depend on the server's state, or on a rule that JSON Schema cannot express, are tolerated.
+    """
     try:
         return positive_data_acceptance(context, response, case)
     except RejectedPositiveData:

@@ -1,4 +1,4 @@
-"""A backpressure test: while a participant stalls, new orders are rejected, but cancellations are accepted."""
+"""A test that new orders are rejected, but cancellations accepted, while the payment service is frozen."""
 
 import signal
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Tests of `dockyard demo`, which kills two services: safe modes pass the audit and naive mode fails it."""
+"""Tests of `dockyard demo`, which kills two services: only uncoordinated checkouts end up inconsistent."""
 
 import json
 import os
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.xdist_group("demo")
 
 @pytest.fixture(scope="module")
 def demo_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
-    """Yield a separate platform, because naive orders leave violations that would fail later audits."""
+    """Yield a separate platform for the demo tests, because uncoordinated orders would fail later audits."""
     with start_platform(PlatformOptions(environ=LONG_PREPARE_TIMEOUTS)) as platform:
         yield platform
 

@@ -22,14 +22,14 @@ pytestmark = [
 
 
 class GeneratedOpenApiClient:
-    """A wrapper that calls the operations and builds the models of one generated client by name."""
+    """A test wrapper that calls the operations and builds the models of a generated OpenAPI client by name."""
 
     def __init__(self, package: str, url: str) -> None:
         self._package = package
         self._client = import_module(f"{package}.client").Client(base_url=url, timeout=40)
 
     def call(self, tag: str, operation: str, **arguments: Any) -> tuple[int, Any]:
-        """Call an operation, and return the response's status code and parsed body."""
+        """Call an API operation through the generated client, and return the status code and parsed body."""
         response = import_module(f"{self._package}.api.{tag}.{operation}").sync_detailed(
             client=self._client, **arguments
         )
@@ -49,7 +49,7 @@ class GeneratedOpenApiClient:
 def clients(
     shop: PlatformClient, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[dict[str, GeneratedOpenApiClient]]:
-    """Generate a client for every public and admin API. Any generator warning fails the test."""
+    """Generate and yield an OpenAPI client for every public and admin API. A generator warning fails the test."""
     directory = tmp_path_factory.mktemp("clients")
     config = directory / "config.json"
     config.write_text(json.dumps({"post_hooks": []}))

@@ -24,7 +24,10 @@ def private_shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
 
 
 async def wait_for_stock_copy(shop: PlatformClient, lamps: int) -> None:
-    """Wait until the order service has copied this stock of lamps. An earlier copy may show an order in flight."""
+    """Wait until the order service's cached stock level of the lamp product equals `lamps`.
+
+    An earlier cached value may reflect an order that was still in flight.
+    """
     connection = await asyncpg.connect(shop.platform.database_urls["order"])
     query = "SELECT available = $1 FROM catalogue WHERE sku = 'lamp'"
     await until(lambda: connection.fetchval(query, lamps))

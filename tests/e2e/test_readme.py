@@ -73,7 +73,7 @@ class DocumentedCommandRunner:
         self.order_id = "ORDER_ID"
 
     def run(self, command: str) -> str:
-        """Run a command and return its output. It must succeed, unless its comment says `exit code 1`."""
+        """Run a documented shell command and return its output. It must exit with 0, or 1 if its comment says so."""
         result = subprocess.run(
             ["bash", "-c", self._adapt(command)],
             cwd=ROOT,
@@ -128,7 +128,7 @@ def blocks(page: str) -> list[MarkdownCommandBlock]:
 
 
 def split_commands(text: str) -> list[str]:
-    """Split a block into commands. Indented lines continue the command above them."""
+    """Split a shell code block into commands. Indented lines continue the command above them."""
     return re.split(r"\n(?=\S)", text.strip())
 
 
@@ -139,7 +139,7 @@ def quick_start_commands(program: str) -> list[str]:
 
 
 def pattern_commands() -> dict[str, str]:
-    """Return the command of each row in the README's table of patterns."""
+    """Return the example command for each design pattern in the README's table, by pattern name."""
     return {row["pattern"]: row["command"] for row in PATTERN_ROW.finditer((ROOT / "README.md").read_text())}
 
 
@@ -190,7 +190,10 @@ def test_every_row_of_the_pattern_table_is_tested() -> None:
 
 @pytest.mark.parametrize("command", drill_commands().values())
 def test_the_command_line_has_the_documented_drill(command: str) -> None:
-    """Drills take minutes and saturate the machine, so only `make test-drills` runs them."""
+    """Check that the CLI accepts each `dockyard drill` command in the README, by running it with `--help`.
+
+    Drills take minutes and saturate the machine, so only `make test-drills` runs them.
+    """
     subprocess.run([sys.executable, "-m", *shlex.split(command), "--help"], capture_output=True, check=True)
 
 

@@ -42,7 +42,10 @@ def test_idempotency_and_cancellation_work_across_replicas(replicated_shop: Plat
 
 
 def test_a_running_order_can_be_cancelled_on_another_replica(replicated_shop: PlatformClient) -> None:
-    """Payment is frozen, so the order cannot be confirmed before the cancellation arrives."""
+    """Check that an order in progress on one replica can be cancelled through another replica.
+
+    Payment is frozen, so the order cannot be confirmed before the cancellation arrives.
+    """
     for process in ("payment", "payment-2"):
         replicated_shop.platform.kill(process, signal.SIGSTOP)
     try:

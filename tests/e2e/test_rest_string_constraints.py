@@ -1,4 +1,4 @@
-"""Tests that every string in a REST request documents and enforces its limits from `FIELD_CONSTRAINTS`."""
+"""Tests that every string field of the REST APIs documents its length and pattern, and rejects hostile input."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -50,7 +50,7 @@ def short_retention_shop(start_platform: PlatformFactory) -> Iterator[PlatformCl
 
 
 async def place_orders(shop: PlatformClient, times: int) -> dict[str, str]:
-    """Place orders concurrently with every coordination mode and card, and return each order's mode by id."""
+    """Place `times` orders for each checkout mode and test card, concurrently, and return their modes by order id."""
     combinations = list(product(COORDINATION_MODES, CARDS)) * times
     responses = await asyncio.gather(
         *(asyncio.to_thread(shop.place, coordination=coordination, card=card) for coordination, card in combinations)
@@ -62,7 +62,7 @@ async def place_orders(shop: PlatformClient, times: int) -> dict[str, str]:
 
 
 async def count_purgeable_rows(platform: LocalPlatform) -> dict[str, int]:
-    """Return the row count of each table that is subject to retention and is not empty."""
+    """Return the row count of each table that the retention purge should empty, omitting those that are empty."""
     row_counts: dict[str, int] = {}
     for service, tables in PURGED_TABLES.items():
         counts = " UNION ALL ".join(f"SELECT '{service} {table}', count(*) FROM {table}" for table in tables)  # noqa: S608
@@ -106,7 +106,7 @@ async def test_only_business_records_remain_after_purging(short_retention_shop: 
 
 
 async def place_orders_after_restart(shop: PlatformClient) -> dict[str, str]:
-    """Wait until the platform accepts orders again, and then place one for each mode and card."""
+    """Wait until the platform accepts orders again, then place one for each checkout mode and test card."""
 
     async def is_available() -> bool:
         try:

@@ -23,7 +23,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 @pytest.fixture(scope="module")
 def restart_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
-    """Yield a separate platform, because these tests replace its processes."""
+    """Yield a separate platform for the rolling restart tests, which replace its processes."""
     with start_platform(PlatformOptions()) as platform, open_shop(platform):
         yield platform
 

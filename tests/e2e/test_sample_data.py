@@ -1,4 +1,4 @@
-"""Tests on a seeded platform: ordering, shipping, and the examples in the OpenAPI documents."""
+"""End-to-end tests with the sample products and carriers: ordering, shipping and the OpenAPI examples."""
 
 import json
 import re

@@ -83,7 +83,10 @@ MARKER_TRIGGERS_DDL = (
 
 @contextmanager
 def monitor_redis(redis_url: str) -> Iterator[list[str]]:
-    """Yield a list that collects the markers seen in Redis commands. It is complete once the block exits."""
+    """Watch Redis during a `with` block, and yield a list of the test's card and address markers seen in commands.
+
+    The list is complete once the block exits.
+    """
     sentinel, captured = secrets.token_hex(8), list[str]()
 
     def listen() -> None:
@@ -125,7 +128,7 @@ def platform(start_platform: PlatformFactory, spans: LocalTraceCollector) -> Ite
 
 
 def place_orders(shop: PlatformClient, coordination: str) -> Iterator[str]:
-    """Place orders that are confirmed and cancelled, or rejected for various reasons, and yield their ids."""
+    """Place orders with traceable card tokens and addresses, which end cancelled or rejected, and yield their ids."""
     street = {"street": PUBLISHED_STREET if coordination == CHOREOGRAPHED else STREET}
     for card, ship_to, status in (
         (f"tok_ok:{CARD}", SERVED_ADDRESS, "confirmed"),

@@ -82,7 +82,7 @@ def label(span: Span) -> str:
 
 
 def paths(spans: Iterable[Span]) -> set[str]:
-    """Return the path of each span from its oldest known ancestor."""
+    """Return each span's chain of ancestors in a trace, as a string such as "order: charge > payment: charge"."""
     by_id = {span.span_id: span for span in spans}
 
     def path(span: Span) -> str:
@@ -98,7 +98,7 @@ def wait_for_trace(
     root: str = ROOT,
     failed: Set[str] = frozenset(),
 ) -> list[Span]:
-    """Wait until the trace is connected, has these paths below its root and exactly these failed spans.
+    """Wait until a trace is connected and has the span chains in `expected_paths` and exactly the `failed` spans.
 
     Returns:
         The spans that have arrived. Only the expected and the failed spans, and their ancestors, are sure to be there.

@@ -1,4 +1,4 @@
-"""An OTLP collector for tests, built on the receiver of `dockyard up`."""
+"""An OpenTelemetry span collector for tests, built on the OTLP receiver that `dockyard up` runs."""
 
 import tempfile
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ class LocalTraceCollector:
 
 @contextmanager
 def collecting() -> Iterator[LocalTraceCollector]:
-    """Run a collector until the block ends."""
+    """Run a test OpenTelemetry span collector for the duration of a `with` block, and yield a handle to it."""
     with tempfile.TemporaryDirectory(prefix="dockyard-traces-") as directory:
         requests = SpanStore(Path(directory))
         with run_receiver(requests) as endpoint:

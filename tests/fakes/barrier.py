@@ -1,4 +1,4 @@
-"""In-memory idempotency barrier for simulations. It passes the same conformance suite as the PostgreSQL one."""
+"""In-memory fake of the idempotency store (barrier). It passes the same conformance suite as the real one."""
 
 from collections.abc import Sequence
 
@@ -17,7 +17,7 @@ from libs.participant.barrier import (
 
 
 class MemoryBarrier:
-    """An in-memory idempotency barrier in which each call acts as a separate transaction."""
+    """An in-memory fake of the idempotency store (barrier), in which each call acts as a separate transaction."""
 
     def __init__(self) -> None:
         self._rows: dict[BarrierKey, BarrierRow] = {}

@@ -12,7 +12,7 @@ from libs.runtime.clock import Clock, SystemClock
 
 @dataclass(slots=True)
 class _MemoryBrokerStream:
-    """One in-memory stream, with its events by number. `last` is the highest number, even if it was trimmed."""
+    """One event stream of the fake broker. `last` is the highest event number, even if that event was trimmed."""
 
     writer: str
     last: int
@@ -23,7 +23,7 @@ class _MemoryBrokerStream:
 
 
 class MemoryBroker:
-    """An in-memory `Publisher` and `Subscriber` for use within one process."""
+    """A fake message broker for tests, which publishes and reads event streams in memory."""
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()

@@ -25,7 +25,7 @@ class ClientTaskGroup:
         return bool(self._tasks)
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        """Start a client coroutine as a task."""
+        """Start a simulated client's coroutine as a task, which is cancelled if it still runs when the group exits."""
         task = self._group.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

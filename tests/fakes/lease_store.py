@@ -11,7 +11,7 @@ LEASE_TTL_SECONDS = 4.0
 
 
 class MemoryLeaseStore:
-    """An in-memory lease store. Set `is_unavailable` to make every call raise `UnavailableError`."""
+    """An in-memory fake of the store of replica leases. Set `is_unavailable` to make every call fail."""
 
     def __init__(self, clock: Clock, ttl_seconds: float = LEASE_TTL_SECONDS) -> None:
         self.ttl_seconds = ttl_seconds

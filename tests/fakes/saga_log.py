@@ -38,7 +38,7 @@ class MemorySagaLog:
         return {log_append.saga_id for log_append in appends if not self._try_append(log_append)}
 
     def can_append(self, log_append: LogAppendRequest) -> bool:
-        """Return whether an append passes the ownership check and conflicts with no stored log entry."""
+        """Return whether new saga log entries pass the ownership check and conflict with no stored entry."""
         stored = self._records[log_append.saga_id]
         is_owner = (
             not log_append.owner_token

@@ -73,7 +73,7 @@ class FaultyPlatform:
         self.network.close()
 
     def _settings(self) -> dict[str, dict[str, str]]:
-        """Return the settings that route each service's outgoing connections through the proxies."""
+        """Return the settings that route each service's outgoing connections through the fault-injecting proxies."""
         settings = {}
         for service in SERVICES:
             environ = self.platform.environment(service.name)

@@ -43,7 +43,7 @@ Fault = Callable[[FaultyPlatform], None]
 
 
 def hold_fault(seconds: float) -> None:
-    """Block for the duration of a fault. Here the elapsed time is the point, so there is no condition to poll."""
+    """Sleep for `seconds` while an injected fault is active. There is no condition to poll."""
     deadline = SystemClock().monotonic() + seconds
     while SystemClock().monotonic() < deadline:
         pause()
@@ -59,7 +59,7 @@ def wait_for_orders(traffic: BackgroundOrderResults, count: int = ORDERS_MIN) ->
 
 
 def assert_consistent(faulty: FaultyPlatform, traffic: BackgroundOrderResults) -> None:
-    """Raise `ContractViolationError` if an order is parked or the platform violates a guarantee."""
+    """Raise `ContractViolationError` if an order is parked for an operator or the services' data is inconsistent."""
     parked = {order["order_id"]: order["parked_reason"] for order in traffic.finished if order["parked_reason"]}
     if parked:
         raise ContractViolationError(f"parked: {parked}")
@@ -181,7 +181,7 @@ def test_stays_consistent_while_a_participant_is_unreachable(service: str, fault
 
 @pytest.mark.sweep
 def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) -> None:
-    """The payment service's circuit breaker opens, and no order is rejected or parked because of the outage."""
+    """Check that a payment provider outage opens the circuit breaker, and that all orders still get confirmed."""
     payment = faulty.platform.admin_urls["payment"]
 
     def is_breaker_open() -> bool:
@@ -220,7 +220,7 @@ def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: Faulty
 
 @pytest.mark.sweep
 def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None:
-    """PostgreSQL, Redis and the logs share the disk. Writes fail, but no committed data is lost."""
+    """Check that orders stay consistent and no service crashes while the disk of PostgreSQL, Redis and logs is full."""
     with small_disk(server_directory / "faulty", megabytes=600) as disk:
         platform = LocalPlatform.open(disk / "home")
         platform.up(PlatformOptions(provision_only=True, port_offset=private_port_offset()), stop_with_parent=True)
@@ -251,14 +251,17 @@ def test_no_order_is_lost_when_each_process_is_killed(faulty: FaultyPlatform) ->
 
 
 def has_executed(url: str) -> bool:
-    """Return whether a participant's metrics show at least one successful `Execute` call."""
+    """Return whether a service's metrics show that it has served a successful `Execute` gRPC call for checkouts."""
     metrics = httpx.get(f"{url}/metrics", timeout=WAIT_TIMEOUT_SECONDS, trust_env=False).text
     return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', metrics) is not None
 
 
 @pytest.mark.sweep
 def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: FaultyPlatform) -> None:
-    """As in a cluster, one address resolves to both replicas, and the order service balances between them."""
+    """Check that no order is rejected when one of two replicas of inventory, payment and shipping is killed.
+
+    As in a cluster, one address resolves to both replicas, and the order service balances between them.
+    """
     others = {name: start_second_replica(faulty, name) for name in PARTICIPANTS}
     try:
         faulty.harness.restart("order", **{f"{name}_address": address for name, (_, address) in others.items()})
@@ -306,7 +309,7 @@ def test_orders_succeed_despite_clock_skew(minutes: int, faulty: FaultyPlatform)
 
 @pytest.mark.sweep
 def test_an_orphaned_prepared_transaction_blocks_no_other_product(faulty: FaultyPlatform) -> None:
-    """No coordinator will resolve the prepared transaction, so it locks its own product indefinitely."""
+    """Check that an abandoned prepared transaction that locks one product does not block orders for the others."""
     faulty.harness.create_product("locked", on_hand=1)
     prepare = ("BEGIN", "UPDATE products SET name = 'Locked' WHERE sku = 'locked'", "PREPARE TRANSACTION 'orphan'")
     asyncio.run(execute_in_inventory(faulty, *prepare))

@@ -42,7 +42,7 @@ SETTLE_SECONDS = 0.5
 
 READ, PLACED, CPU = "read", "placed", "cpu"
 Timings = Mapping[str, list[float]]
-"""Samples in seconds: the latencies of each request type, and the service's CPU time per pair of requests."""
+"""Benchmark samples in seconds: latencies by request type, and the service's CPU time per pair of requests."""
 COLUMNS = {
     "read order, p50": (READ, 0.5),
     "read order, p99": (READ, 0.99),
@@ -53,7 +53,7 @@ COLUMNS = {
 
 
 class LatencyProbeClient:
-    """A well-behaved client that alternately reads its last order and places a new one, on one connection."""
+    """A benchmark client that measures latency by alternately reading its last order and placing a new one."""
 
     def __init__(self, target: BenchmarkTarget, clock: Clock, run: str) -> None:
         self._host, port = target.addresses["order"]
@@ -92,7 +92,7 @@ class LatencyProbeClient:
 
 @contextmanager
 def running_attack(attack: str, host: str, port: int) -> Iterator[None]:
-    """Run an attack in a subprocess for the duration of the block."""
+    """Run a hostile HTTP client against a server, in a subprocess, for the duration of a `with` block."""
     command = [sys.executable, "-m", "tests.hostile_client_benchmark.http_attacks", attack, host, str(port)]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as attacker:
         assert attacker.stdout is not None
@@ -106,7 +106,7 @@ def running_attack(attack: str, host: str, port: int) -> Iterator[None]:
 async def measure(
     client: LatencyProbeClient, address: tuple[str, int], attack: str, rounds: int, seconds: float
 ) -> list[str]:
-    """Measure the normal client with and without an attack, in alternation, and return the table cells."""
+    """Measure a normal client's latency with and without an attack, in alternation, and return a table row."""
     quiet, during = [], []
     for _ in range(rounds):
         await asyncio.sleep(SETTLE_SECONDS)

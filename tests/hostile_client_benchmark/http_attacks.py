@@ -33,7 +33,7 @@ Attack = Callable[[str, int], Awaitable[None]]
 
 
 async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
-    """Send the chunks on a new connection and read the response. Ignore connection errors and timeouts."""
+    """Send raw bytes on a new TCP connection and read the response, ignoring connection errors and timeouts."""
     with suppress(OSError, TimeoutError):
         reader, writer = await asyncio.open_connection(host, port)
         try:

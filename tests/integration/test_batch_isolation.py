@@ -1,4 +1,4 @@
-"""Batch isolation: in every service, a poison item fails alone and the other items of its batch succeed."""
+"""Tests that in every service, an item that raises an error fails alone and the rest of its batch succeeds."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -29,7 +29,7 @@ GOOD_ITEMS_PER_BATCH = 3
 
 
 class PoisonItem:
-    """Batch item that has the given attributes and raises the error on access to any other attribute."""
+    """Fake batch item that fails its handler: reading any attribute other than `attributes` raises `error`."""
 
     def __init__(self, error: Exception, **attributes: Any) -> None:
         self.__dict__.update(attributes, error=error)
@@ -39,7 +39,7 @@ class PoisonItem:
 
 
 def errors() -> Iterator[Exception]:
-    """Yield one error of each kind that concerns a single item.
+    """Yield one test error of each kind that should fail only a single item of a batch.
 
     Availability errors, such as a lost connection, are left out because they concern the whole batch.
     """
@@ -52,7 +52,7 @@ def errors() -> Iterator[Exception]:
 async def assert_poison_is_isolated(
     submit: Callable[[Any], Awaitable[object]], good: Callable[[str], Any], poison: Callable[[str, Exception], Any]
 ) -> None:
-    """For each error, submit one poison item among valid items, and assert that only the poison item fails."""
+    """Assert, for each kind of error, that one failing item submitted with valid ones fails alone in its batch."""
     for number, error in enumerate(errors()):
         items = [good(f"{number}-{name}") for name in range(GOOD_ITEMS_PER_BATCH)]
         items.insert(1, poison(f"{number}-poison", error))

@@ -1,4 +1,4 @@
-"""Identifiers sort in byte order in every service, even if the database has a natural-language collation.
+"""Tests that ids sort in byte order in every service, even if the database has a natural-language collation.
 
 The test databases use such a collation if the server supports one.
 """

@@ -1,4 +1,4 @@
-"""Tests of the resilient HTTP client, and of plain httpx inside a call policy, against a real server."""
+"""Tests of the retries and circuit breaker of the resilient HTTP client and of plain httpx, against a real server."""
 
 import asyncio
 import gzip
@@ -31,7 +31,7 @@ BREAKER = BreakerConfig(calls_min=2 * ATTEMPTS, open_seconds=100 * WAIT_TIMEOUT_
 
 
 class InstantSleepClock(ManualClock):
-    """A clock on which a sleep advances the time and returns at once."""
+    """Fake clock on which a sleep advances the time and returns at once."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)

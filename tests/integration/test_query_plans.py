@@ -1,4 +1,4 @@
-"""Tests that a participant's action scans no whole table or index, even if planned on small tables."""
+"""Tests that a stock deduction, charge or booking scans no whole table or index, even if planned on small tables."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""Rate limits: GCRA, its Redis script, and the per-process fallback."""
+"""Tests of rate limiting: the GCRA algorithm, its Redis script, and the per-process fallback."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

@@ -27,7 +27,7 @@ VERDICTS = {0: SURVIVED, 1: CAUGHT, None: HUNG}
 
 @dataclass(frozen=True, slots=True)
 class MutantResult:
-    """The result of running the tests of one mutant.
+    """The result of one mutation test: whether the tests caught a deliberately introduced bug.
 
     `output` names the failed test if the mutant was caught, and is the end of pytest's output otherwise.
     """
@@ -65,7 +65,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _passes_unmutated(worktree: MutationWorktree, mutants: Sequence[Mutant]) -> bool:
-    """Return whether the mutants' tests pass on the unmutated code. Otherwise a failure proves nothing."""
+    """Return whether the tests used for mutation testing pass on the unchanged code, as a baseline."""
     tests = sorted({test for mutant in mutants for test in mutant.tests})
     run = worktree.run_all(tests)
     if run.code != 0:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 class StaleMutantError(ValueError):
-    """An error for a mutant that no longer applies because its source code has changed."""
+    """Error raised when a mutation test's text replacement no longer fits the source code."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,5 +45,5 @@ class Mutant:
         return mutated
 
     def check(self, root: Path) -> None:
-        """Raise `StaleMutantError` if the mutant no longer applies to the checkout at `root`."""
+        """Raise `StaleMutantError` if the mutant's text replacement no longer fits the source tree at `root`."""
         self.apply((root / self.path).read_text(encoding="utf-8"))

@@ -1,4 +1,4 @@
-"""Temporary copies of the checkout in which mutants are applied and tested, one for each worker.
+"""Temporary copies of the repository for mutation testing, one for each worker.
 
 The copies share one PostgreSQL server, and each has its own Redis.
 """
@@ -41,14 +41,18 @@ class PytestResult:
 
 @dataclass(frozen=True, slots=True)
 class MutationWorktree:
-    """A copy of the checkout in which one mutant at a time is applied, tested and reverted."""
+    """A copy of the repository in which one deliberate bug (mutant) at a time is applied, tested and reverted."""
 
     root: Path
     environ: Mapping[str, str]
 
     @contextmanager
     def mutated(self, mutant: Mutant) -> Iterator[None]:
-        """Apply a mutant for the duration of the block. Raise `StaleMutantError` if it no longer applies."""
+        """Edit a deliberate bug into the copied source for the duration of a `with` block, then restore the file.
+
+        Raises:
+            StaleMutantError: If the mutant no longer fits the source.
+        """
         path = self.root / mutant.path
         original = path.read_text(encoding="utf-8")
         mutated = mutant.apply(original)
@@ -95,7 +99,7 @@ def _output_tail(output: bytes | None) -> str:
 
 @contextmanager
 def create_worktrees(postgres_url: str, count: int) -> Iterator[list[MutationWorktree]]:
-    """Create `count` copies of the checkout, each with its own Redis server, and remove them on exit."""
+    """Create `count` repository copies for mutation testing, each with its own Redis, and remove them on exit."""
     with ExitStack() as stack:
         yield [stack.enter_context(_create_worktree(postgres_url)) for _ in range(count)]
 

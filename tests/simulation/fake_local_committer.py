@@ -10,9 +10,10 @@ from tests.simulation.fake_participant import FakeParticipant
 
 
 class MemoryLocalCommitter:
-    """An in-memory local committer with hooks that run before and after each transaction.
+    """An in-memory fake that commits a saga step's effect together with its saga log entries.
 
-    A test raises an error from `before` or `after` to simulate a lost database connection.
+    The hooks `before` and `after` run around each transaction. A test raises an error from one of them to simulate a
+    lost database connection.
     """
 
     participant = "shop"
@@ -45,7 +46,7 @@ class MemoryLocalCommitter:
         return committed_ids
 
     async def _commit_one(self, local_commit: LocalStepCommit) -> bool:
-        """Apply one local step and its log entries, and return whether they were committed.
+        """Apply a saga step in the coordinator's own store with its log entries, and return whether both committed.
 
         This is atomic because none of the awaited calls suspends.
         """

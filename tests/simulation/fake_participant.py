@@ -57,11 +57,11 @@ class FakeParticipant:
         return await self._network(command, context, lambda: self._deliver(context))
 
     async def execute_locally(self, context: CommandContext) -> Any:
-        """Execute a command without the simulated network, as a local commit does."""
+        """Execute a saga command directly, bypassing the simulated network and its faults."""
         return await self._deliver(context)
 
     def active_effects(self, saga_id: str, step: str) -> int:
-        """Return how often a step's action was applied, minus how often it was compensated."""
+        """Return how often a saga step was applied, minus how often it was compensated."""
         return self.action_counts[saga_id, step] - self.compensation_counts[saga_id, step]
 
     async def _deliver(self, context: CommandContext) -> Any:

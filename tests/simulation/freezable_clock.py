@@ -46,7 +46,7 @@ class FreezableProcessClock:
 
 
 class FreezableParticipantClient:
-    """A participant client that neither sends commands nor receives responses while its process is frozen."""
+    """A simulated client for saga commands that sends and receives nothing while its process is frozen."""
 
     def __init__(self, shop: FakeParticipant, process: FreezableProcessClock) -> None:
         self._shop = shop

@@ -1,4 +1,4 @@
-"""Seeded simulations of the circuit breaker with a healthy, flaky, slow or unavailable dependency."""
+"""Tests that simulate a circuit breaker in front of a healthy, flaky, slow or unavailable dependency."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,7 +29,7 @@ class BreakerCallCounts:
 
 
 class DependencyBehindBreaker:
-    """A dependency behind a circuit breaker, with a configurable call rate, latency and failure rate."""
+    """A simulated dependency behind a circuit breaker, with a configurable call rate, latency and failure rate."""
 
     def __init__(self, per_second: float, seed: int = 1) -> None:
         self.clock = ManualClock()

@@ -100,7 +100,7 @@ class SimulatedOrderService(ClientTaskGroup):
             self._in_flight[key] = SimulatedInFlightOrder(arrived_at, self._random.uniform(0.5, 1.5))
 
     def _sample_poisson(self, expected: float) -> int:
-        """Return a Poisson-distributed number of arrivals with the given mean."""
+        """Return a random, Poisson-distributed number of arriving orders with the mean `expected`."""
         passed, number = self._random.expovariate(1), 0
         while passed < expected:
             passed, number = passed + self._random.expovariate(1), number + 1

@@ -1,4 +1,4 @@
-"""Fault simulation of hundreds of sagas with an unreliable network, crashes, freezes and several coordinators.
+"""Simulation tests of hundreds of sagas with an unreliable network, crashes, freezes and several coordinators.
 
 Every saga must complete or be fully compensated, and no effect may be applied twice. The simulation uses the real
 executor, an in-memory participant and a manual clock. Faults are drawn from a seed, so a failure can be reproduced.
@@ -111,7 +111,7 @@ class FaultyNetwork:
 
 
 class FaultySagaLogConnection:
-    """One coordinator's saga log connection, which fails randomly before or after a write and can be disconnected."""
+    """A fake connection to the saga log, which fails randomly before or after a write and can be disconnected."""
 
     def __init__(
         self, log: MemorySagaLog, process: FreezableProcessClock, profile: FaultProfile, random: Random
@@ -151,7 +151,7 @@ class FaultySagaLogConnection:
 
 
 class FaultyLeaseStore:
-    """One coordinator's lease store client, which fails randomly and can omit members from a renewal's response.
+    """A fake lease store client that fails randomly and can leave live saga coordinators out of the member list.
 
     An omitted member appears to be dead, so two coordinators may compete for its sagas.
     """
@@ -198,7 +198,7 @@ class SimulatedCoordinator:
 
 
 class SagaFaultSimulation:
-    """One seeded run of many sagas under a fault profile, with its coordinators, log, leases and participant."""
+    """A reproducible simulation of many sagas under random faults, with its coordinators, log and fake participant."""
 
     def __init__(self, profile: FaultProfile, seed: int, sagas: int = SAGAS_PER_RUN) -> None:
         self.profile = profile
@@ -244,7 +244,7 @@ class SagaFaultSimulation:
             await self._let_late_messages_arrive()
 
     def _start_sagas(self, running: Sequence[SimulatedCoordinator]) -> None:
-        """Distribute the sagas among the coordinators, and leave one share without an owner."""
+        """Spread the simulated sagas over the coordinators, and leave some unowned to force takeovers."""
         for number, name in enumerate(self.saga_ids):
             owner = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
             owner_token = owner.membership.token if owner else 0
@@ -282,14 +282,14 @@ class SagaFaultSimulation:
         return SimulatedCoordinator(executor, membership, connection, process, group.create_task(executor.run()))
 
     def _crash(self, coordinator: SimulatedCoordinator) -> None:
-        """Crash a coordinator, so that it writes and sends nothing more and loses its unsaved log entries."""
+        """Crash a simulated saga coordinator, so that it does nothing more and loses its unsaved log entries."""
         coordinator.connection.is_disconnected = True
         coordinator.process.thaw()
         coordinator.task.cancel()
         self.crashes += 1
 
     async def _freeze(self, coordinator: SimulatedCoordinator) -> None:
-        """Freeze a coordinator for a random time, which may exceed its lease and cause a takeover."""
+        """Freeze a simulated saga coordinator for a random time, which may exceed its lease and cause a takeover."""
         coordinator.process.freeze()
         await self._wait(self.random.uniform(0.2, 3) * self.leases.ttl_seconds)
         coordinator.process.thaw()

@@ -16,7 +16,7 @@ TranscriptInterpreter = Callable[[list[str]], list[str]]
 
 @dataclass(frozen=True, slots=True)
 class TranscriptCase:
-    """One case of a transcript file: its comments, input lines and output lines. A rewrite preserves the comments."""
+    """One test case of a golden file: its comments, input lines and output lines. Regenerating keeps the comments."""
 
     comments: tuple[str, ...]
     inputs: tuple[str, ...]
@@ -33,7 +33,7 @@ def write(path: Path, cases: list[TranscriptCase]) -> None:
 
 
 def run_cases(cases: list[TranscriptCase], interpret: TranscriptInterpreter) -> list[TranscriptCase]:
-    """Run transcript cases through an interpreter, and return them with their actual output."""
+    """Run the inputs of golden file test cases through `interpret`, and return the cases with their actual output."""
     return [TranscriptCase(case.comments, case.inputs, tuple(interpret(list(case.inputs)))) for case in cases]
 
 

@@ -1,4 +1,4 @@
-"""Transcript interpreter that feeds participant responses and faults to the saga state machine.
+"""Interpreter for golden file tests, which feeds scripted responses and faults to the saga state machine.
 
 Inputs:
 

@@ -1,6 +1,6 @@
-"""Tests that the choreography rules are complete and match the diagram in docs/coordination.md.
+"""Tests that every checkout event has a publisher and a consumer, and that the documented diagram matches.
 
-With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the diagram is regenerated instead.
+With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the diagram in docs/coordination.md is regenerated instead.
 """
 
 import os

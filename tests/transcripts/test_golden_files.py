@@ -1,4 +1,7 @@
-"""Tests that run the golden transcript files. `DOCKYARD_REWRITE_TRANSCRIPTS=1` regenerates the expected output."""
+"""Tests that the saga state machine's output matches the golden transcript files.
+
+`DOCKYARD_REWRITE_TRANSCRIPTS=1` regenerates the expected output.
+"""
 
 import os
 from collections.abc import Callable

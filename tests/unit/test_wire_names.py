@@ -1,4 +1,7 @@
-"""Tests that pin names that are sent or stored. Changing one breaks other versions or makes data unreadable."""
+"""Tests that the names of errors, saga log entries and order events, which are sent or stored, never change.
+
+Changing one breaks other versions or makes data unreadable.
+"""
 
 from typing import get_args
 

@@ -39,7 +39,11 @@ ResultsByEngine = Mapping[str, Mapping[int, Sequence[BaselineResult]]]
 
 
 async def measure(platform: LocalPlatform, rounds: int, seconds: float) -> ResultsByEngine:
-    """Start all engines and measure them. Raises AssertionError if Dockyard's audit finds a violation."""
+    """Benchmark the checkout on Dockyard and each other workflow engine, and return the results of every round.
+
+    Raises:
+        AssertionError: If Dockyard's audit finds a violation.
+    """
     target, clock = build_target(platform), SystemClock()
     bench, postgres = (
         BenchmarkRunner(target, CoordinationMode.ORCHESTRATED, 1, clock, print_stderr),
@@ -83,7 +87,7 @@ async def run_rounds(measures: Mapping[str, MeasureEngine], rounds: int, seconds
 
 
 def format_table(results: ResultsByEngine) -> str:
-    """Format the medians of all rounds as Markdown, followed by the median and range of the per-round ratios."""
+    """Format the engine benchmark as a Markdown table: each engine's medians, and Dockyard's ratios to the others."""
 
     def format_medians(rounds: Sequence[BaselineResult]) -> str:
         rate, p50, cpu = (median(getattr(item, name) for item in rounds) for name in BaselineResult.__slots__)

@@ -1,6 +1,7 @@
-"""The baseline checkout (`dockyard.load.sql_baseline`) as separate steps that a workflow engine can run.
+"""A plain SQL checkout, split into steps that each workflow engine in the benchmark can run.
 
-This module runs in the engines' virtual environment. `PEERS_DATABASES` is a JSON object of database URLs by service.
+The statements come from `dockyard.load.sql_baseline`. This module runs in the engines' virtual environment.
+`PEERS_DATABASES` is a JSON object of database URLs by service.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ STATEMENTS = {
 
 
 async def checkout(number: int, do: RunStep) -> str:
-    """Run an order's steps and return its status. Shipping rejects every tenth order, which is compensated."""
+    """Run a benchmark order's steps through `do`, and return its status. Every tenth is rejected and compensated."""
     is_rejected = number % sql_baseline.ORDERS_PER_REJECTION == 0
     for step in ("deduct", "charge", *(("reject", "refund", "restock") if is_rejected else ("ship", "confirm"))):
         await do(step)
@@ -43,7 +44,7 @@ def database_urls() -> Mapping[str, str]:
 
 
 class CheckoutSteps:
-    """An executor of the checkout's steps as SQL statements, with connection pools that open on first use.
+    """An executor that runs each step of the benchmark checkout as SQL, on connection pools that open on first use.
 
     Each step is one commit, except for shipping's rejection, which writes nothing.
     """

@@ -1,4 +1,4 @@
-"""The checkout as a DBOS workflow. DBOS keeps its tables in the order database."""
+"""A checkout written as a DBOS workflow, to benchmark against Dockyard. DBOS uses the order database."""
 
 from dbos import DBOS, SetWorkflowID
 

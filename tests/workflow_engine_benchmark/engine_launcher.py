@@ -78,7 +78,7 @@ class EngineLauncher:
         self._environ = {"PYTHONPATH": str(ROOT), DATABASES: json.dumps(dict(database_urls))}
 
     async def serve(self, module: str, *options: str) -> RunningEngine:
-        """Serve the `app` of a module in this package with granian. Raises TimeoutError if it does not start."""
+        """Serve a benchmark module's ASGI `app` with granian, and return a handle. Raise TimeoutError if it fails."""
         port = free_port()
         server_options = ["--host", HOST, "--port", str(port), "--loop", "uvloop", "--log-level", "error"]
         argv = [str(ENVIRONMENT / "bin" / "granian"), *server_options, *(options or ("--interface", "asginl"))]

@@ -1,4 +1,4 @@
-"""A hand-written saga: one row per order and one commit per step, with no recovery after a crash."""
+"""A minimal hand-written checkout saga to benchmark against: one commit per step, and no crash recovery."""
 
 from tests.workflow_engine_benchmark.checkout_steps import CheckoutSteps, asgi_app, checkout
 

@@ -1,4 +1,4 @@
-"""The checkout as a Restate handler. Restate journals each step."""
+"""A checkout written as a handler for the Restate workflow engine, to benchmark against Dockyard."""
 
 import restate
 

@@ -37,7 +37,7 @@ HOLDS = HoldSqlStatements("deductions")
 
 
 class PostgresInventoryQueries(ParticipantQueries):
-    """PostgreSQL queries for products and audit trails."""
+    """Read-only PostgreSQL queries for products and for the history of each transaction's stock changes."""
 
     def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)

@@ -31,5 +31,5 @@ def deduction_from_row(transaction_id: str, lines: str, status: str) -> Deductio
 
 
 def encode_lines(deduction: Deduction) -> str:
-    """Encode a deduction's lines as JSON for the `lines` column."""
+    """Encode a stock deduction's lines (SKU and quantity) as JSON for the `lines` database column."""
     return msgspec.json.encode(deduction.lines).decode()

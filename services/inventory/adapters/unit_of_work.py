@@ -95,7 +95,7 @@ UPDATE_STATUSES = text(
 
 
 class PostgresProductRepository:
-    """PostgreSQL implementation of the `ProductRepository` port."""
+    """PostgreSQL repository that locks, inserts and updates products and their stock counters."""
 
     def __init__(self, connection: Connection, *, wait_for_locks: bool) -> None:
         self._connection = connection
@@ -179,7 +179,7 @@ class OutboxCataloguePublisher:
 
 
 class PostgresDeductionRepository:
-    """PostgreSQL implementation of the `DeductionRepository` port."""
+    """PostgreSQL repository that inserts, locks and updates the records of the stock that each transaction took."""
 
     def __init__(self, connection: Connection, *, wait_for_locks: bool) -> None:
         self._connection = connection
@@ -216,7 +216,7 @@ class PostgresDeductionRepository:
 
 
 class InventoryUnitOfWork(PostgresUnitOfWork):
-    """Unit of work for the inventory database."""
+    """Unit of work that groups changes to products, stock deductions and outbox events in one database transaction."""
 
     def __init__(
         self, connection: Connection, barrier: Barrier, wait_for_locks: bool, clock: Clock, ids: IdGenerator

@@ -162,7 +162,7 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
 
     @routes.post("/deductions", status_code=201)
     async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
-        """Deduct stock for a transaction: all lines or none."""
+        """Deduct stock for a business transaction, such as an order. If any product is short, none is deducted."""
         lines = [DeductionLine(line.sku, line.quantity) for line in body.lines]
         if body.transaction_id is not None:
             await application.idempotency_keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
@@ -182,7 +182,7 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
-        """Get the inventory audit trail of a transaction, including how long stock was held or locked."""
+        """Get the history of a transaction's stock changes, including how long stock was held or locked."""
         trail = await application.get_trail(transaction_id)
         return trail_to_response(transaction_id, trail)
 

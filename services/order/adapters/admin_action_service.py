@@ -1,6 +1,6 @@
-"""Execution of admin actions on PostgreSQL.
+"""Execution of an operator's admin actions (retry, skip, compensate, close) on stuck checkouts and cancellations.
 
-An action's saga log entry, order event and audit log record commit in one database transaction.
+An action's saga log entry, order event and audit log record commit in one PostgreSQL transaction.
 """
 
 from dataclasses import dataclass, replace
@@ -93,7 +93,7 @@ class SagaResumer(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class _AppliedAction:
-    """The result of applying an admin action: its audit outcome, the skipped step if any, and the updated order."""
+    """The result of applying an operator's action: its audit log outcome, any skipped saga step, and the order."""
 
     outcome: str
     step: str
@@ -101,9 +101,10 @@ class _AppliedAction:
 
 
 class PostgresAdminActionService:
-    """Service that executes admin actions and checks their evidence against the participants' records.
+    """Service that retries, skips, compensates or closes a checkout or cancellation at an operator's request.
 
-    After the commit it notifies the commit listeners and resumes the saga if it was parked.
+    The evidence for a skip or close is checked against the participants' records, unless the action is forced. After
+    the commit, the service notifies the commit listeners and resumes a parked saga that was not closed.
     """
 
     def __init__(
@@ -124,7 +125,7 @@ class PostgresAdminActionService:
         self._ids = IdGenerator(clock)
 
     async def execute(self, request: AdminActionRequest) -> AdminActionResult:
-        """Execute an admin action idempotently, and record it in the audit log even if it is rejected."""
+        """Execute an operator's retry, skip, compensate or close idempotently, and audit it even if it is rejected."""
         draft = self._build_record(validate_request(request))
         try:
             action = await self._execute(request, draft)
@@ -183,7 +184,7 @@ class PostgresAdminActionService:
     async def _notify_committed(
         self, request: AdminActionRequest, target: AdminActionTarget, uow: PostgresUnitOfWork
     ) -> None:
-        """Notify the commit listeners of an admin action, and resume a parked saga unless it was closed.
+        """Announce the order changes of an operator's committed action, and resume a parked saga unless it was closed.
 
         This only reduces latency: polling finds the change if a notification is lost.
         """
@@ -222,7 +223,7 @@ async def _apply_action(
 
 
 async def _append_event(uow: PostgresUnitOfWork, order: Order, event: domain.OrderChangeEvent) -> Order:
-    """Append an event to the order's stream and return the updated order.
+    """Append an event to an order's history in the event store, and return the updated order.
 
     Raises:
         UnavailableError: If the order was modified concurrently.
@@ -302,10 +303,10 @@ async def _append_saga_log_entry(
 async def _update_choreography_stage(
     connection: Connection, uow: PostgresUnitOfWork, target: AdminActionTarget, order: Order
 ) -> None:
-    """Store a choreography's new stage and deadline after an admin action.
+    """Store a choreographed checkout's new stage and deadline after an operator's action.
 
     Raises:
-        ConflictError: If the stage has changed since the target was loaded.
+        ConflictError: If the stage has changed since `target` was loaded.
     """
     assert isinstance(target, UncoordinatedActionTarget), "expected a choreographed checkout, got a saga"
     expected_status = ChoreographyStage.ABORTED if target.status == COMPENSATING else target.status

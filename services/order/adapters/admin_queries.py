@@ -1,4 +1,4 @@
-"""PostgreSQL queries for the admin API: unfinished transactions and the audit log of admin actions.
+"""PostgreSQL queries for the admin API: checkouts, cancellations and the audit log of operators' actions.
 
 A saga's state comes from its log and a choreography's from the events consumed so far. A naive checkout has neither, so
 its state is inferred from how long its order has been pending.
@@ -98,7 +98,10 @@ SELECT_ACTIONS_BY_TRANSACTION = text(
 
 
 class PostgresAdminQueries:
-    """PostgreSQL implementation of `AdminQueries`. `sagas` maps saga names to their definitions."""
+    """PostgreSQL queries that show operators the state of checkouts and cancellations, and the audit log.
+
+    `sagas` maps saga names to the definitions that are needed to interpret the saga logs.
+    """
 
     def __init__(
         self,
@@ -118,7 +121,7 @@ class PostgresAdminQueries:
         self._abandoned_after = timedelta(seconds=abandoned_after_seconds)
 
     async def list_unfinished(self, state: str, limit: int, after: str) -> TransactionPage:
-        """Return a page of unfinished transactions, oldest first."""
+        """Return a page of summaries of unfinished checkouts and cancellations, oldest first."""
         params = {
             "state": validate_state_filter(state),
             "after": after and validate_field("transaction_id", after),
@@ -137,7 +140,7 @@ class PostgresAdminQueries:
         return TransactionPage(transactions, page_rows[-1].id if len(rows) > limit else "")
 
     async def get(self, transaction_id: str) -> TransactionSummary:
-        """Return the summary of one finished or unfinished transaction."""
+        """Return the operator's summary of one checkout (in any coordination mode) or cancellation, finished or not."""
         target = await self.load_target(validate_field("transaction_id", transaction_id))
         return replace(self._to_summary(target), customer_id=await self._load_customer_id(target))
 
@@ -163,10 +166,10 @@ class PostgresAdminQueries:
         return AdminActionPage(records[:limit], records[limit - 1].action_id if len(records) > limit else "")
 
     async def load_target(self, transaction_id: str) -> AdminActionTarget:
-        """Load the current state of the saga or uncoordinated checkout that has the given transaction id.
+        """Load the current state of a checkout (saga, choreographed or naive) or cancellation for the admin API.
 
         Raises:
-            NotFoundError: If no saga or order has this id.
+            NotFoundError: If no saga or order has the id `transaction_id`.
             UnavailableError: If this replica cannot decode the saga's log or the order's events.
         """
         stored = (await self._log.load([transaction_id])).get(transaction_id)

@@ -1,4 +1,7 @@
-"""gRPC clients that read the participants' audit trails, for order timelines and evidence checks."""
+"""gRPC clients that read what inventory, payment and shipping did for an order (their audit trails).
+
+The trails are used to build order timelines and to check an operator's evidence.
+"""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -67,7 +70,10 @@ class GrpcAuditTrailReader:
 
 
 class GrpcParticipantEffectsReader:
-    """Reader that fetches an order's active effects from each participant, to check an operator's evidence."""
+    """Reader that asks each participant which effects of an order, such as a charge, are still in place.
+
+    The responses are used to check an operator's evidence for skipping a step or closing a transaction.
+    """
 
     def __init__(self, trails: GrpcAuditTrailReader) -> None:
         self._trails = trails

@@ -137,7 +137,7 @@ class PostgresChoreographyRepository:
             )
 
     async def record_events(self, events: Sequence[ConsumedCheckoutEvent]) -> None:
-        """Lock the checkouts, log their consumed events (at most one per order) and reset their deadlines."""
+        """Lock choreographed checkouts, log the event consumed for each (at most one) and reset their deadlines."""
         if not events:
             return
         columns = {
@@ -151,7 +151,7 @@ class PostgresChoreographyRepository:
         )
 
     async def lock_stalled(self, limit: int) -> Sequence[StalledCheckout]:
-        """Lock and return up to `limit` checkouts whose deadline has passed, earliest deadline first."""
+        """Lock and return up to `limit` choreographed checkouts whose deadline has passed, most overdue first."""
         rows = await self._connection.execute(LOCK_STALLED, {"limit": limit})
         return [
             StalledCheckout(order_id, ChoreographyStage(status), event, traceparent)
@@ -159,7 +159,7 @@ class PostgresChoreographyRepository:
         ]
 
     async def park(self, reasons: Sequence[tuple[str, str]]) -> None:
-        """Park checkouts for an operator, given as (order id, reason) pairs."""
+        """Mark choreographed checkouts as parked (waiting for an operator), given as (order id, reason) pairs."""
         if reasons:
             order_ids, details = [list(column) for column in zip(*reasons, strict=True)]
             await self._connection.execute(PARK_CHOREOGRAPHIES, {"order_ids": order_ids, "reasons": details})

@@ -38,7 +38,7 @@ def decode_order(events: Sequence[RecordedEvent]) -> domain.Order:
 def to_integration_events(
     append: OrderStreamAppend, ids: IdGenerator, checkout_timeout_seconds: float
 ) -> list[OutgoingEvent]:
-    """Convert appended domain events to the integration events that the outbox publishes.
+    """Convert an order's new domain events to the integration events that the outbox publishes to other services.
 
     Internal events are left out. The `OrderPlaced` event of a choreographed checkout carries `checkout_timeout_seconds`
     as its time left.

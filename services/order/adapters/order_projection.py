@@ -92,7 +92,7 @@ async def _update_existing(connection: Connection, changed: Mapping[str, Sequenc
 def _apply_new_events(
     order_id: str, status: str, reason: str, version: int, events: Sequence[RecordedEvent]
 ) -> tuple[str, str, str, datetime, int]:
-    """Apply the events newer than `version` to a read model row, and return the row's new column values."""
+    """Apply an order's events newer than `version` to its read model row, and return the new column values."""
     order = _build_partial_order(order_id, OrderStatus(status), reason, version, events[-1].recorded_at)
     for recorded in events:
         if recorded.version <= version:

@@ -75,7 +75,10 @@ class OrderSubscriptionRegistry:
 
     @contextmanager
     def subscribe(self, order_id: str, *, is_new: bool = False) -> Iterator[LocalOrderSubscription]:
-        """Subscribe to an order's updates. Enter the context before submitting the command, to miss none."""
+        """Return a context manager that subscribes to an order's updates.
+
+        To miss no update, enter it before submitting the command that changes the order.
+        """
         self.on_subscribe(order_id, is_new)
         subscription = LocalOrderSubscription()
         if self._is_closed:
@@ -90,7 +93,7 @@ class OrderSubscriptionRegistry:
                 del self._subscriptions[order_id]
 
     def close_all(self) -> None:
-        """Close all current and future subscriptions at shutdown, so that waiting requests return.
+        """Close all current and future order subscriptions at shutdown, so that waiting requests return.
 
         Another replica finishes the pending orders.
         """
@@ -100,7 +103,7 @@ class OrderSubscriptionRegistry:
                 subscription.close()
 
     def publish(self, order: Order) -> None:
-        """Deliver a committed version of an order to its subscriptions."""
+        """Deliver a committed version of an order to the requests on this replica that are waiting for it."""
         for subscription in self._subscriptions.get(order.order_id, ()):
             subscription.update(order)
 

@@ -41,7 +41,7 @@ _SELECT_ORDERS = """
 
 
 def _with_position(orders_sql: str) -> TextClause:
-    """Wrap an order query so that it also returns the projection's position from the same snapshot.
+    """Wrap an SQL query for orders so that it also returns the read model's event position, from the same snapshot.
 
     Rows are sorted newest first. If no order matches, the result is one row that has only the position.
     """
@@ -88,9 +88,9 @@ class _ProjectedOrder:
 
 
 class PostgresOrderQueries:
-    """PostgreSQL implementation of `OrderQueries`, with read-your-writes consistency.
+    """PostgreSQL queries that read orders from the read model or the event store, with read-your-writes consistency.
 
-    A read waits up to `catch_up_timeout_seconds` for the projection to reach the client's position.
+    A read waits up to `catch_up_timeout_seconds` for the read model to include the client's last write.
     """
 
     def __init__(self, database: Database, projector: Projector, *, catch_up_timeout_seconds: float) -> None:
@@ -99,11 +99,17 @@ class PostgresOrderQueries:
         self._catch_up_timeout_seconds = catch_up_timeout_seconds
 
     def _catch_up_wait_seconds(self) -> float:
-        """Return how long a read may wait for the projection, leaving half its deadline for the fallback."""
+        """Return the seconds that a query may wait for the read model to catch up: at most half its remaining time.
+
+        The other half is left for the fallback to the event store.
+        """
         return min(self._catch_up_timeout_seconds, current_request().remaining_seconds / 2)
 
     async def get(self, order_id: str, after: int = START_POSITION) -> tuple[OrderView, int]:
-        """Return an order that reflects at least position `after`, and the position that it reflects."""
+        """Return an order that is at least as new as event store position `after`, and the position it reflects.
+
+        If the read model's row is missing or may be stale, the order is rebuilt from its events.
+        """
         await self._projector.wait_for(after, self._catch_up_wait_seconds())
         position, projected = await self._query_read_model(SELECT_ORDER, {"order_id": order_id})
         if projected and position >= after and not projected[0].is_quarantined:
@@ -142,7 +148,7 @@ class PostgresOrderQueries:
     async def _query_read_model(
         self, statement: TextClause, params: Mapping[str, Any]
     ) -> tuple[int, list[_ProjectedOrder]]:
-        """Run a read model query and return the projection's position and the matching orders."""
+        """Query the order read model, and return the position of its last applied event and the matching orders."""
         async with self._database.read() as connection:
             rows = await connection.execute(statement, {**params, "view": PROJECTION_NAME})
         return rows[0][0], [
@@ -152,7 +158,10 @@ class PostgresOrderQueries:
         ]
 
     async def _resolve_view(self, projected: _ProjectedOrder) -> OrderView:
-        """Return the order from its read model row, or from its events if it is quarantined and they are readable."""
+        """Return an order from its read model row, or from its events if the row is quarantined (no longer updated).
+
+        If the events cannot be read, the possibly stale row is returned.
+        """
         if not projected.is_quarantined:
             return projected.view
         try:
@@ -185,7 +194,7 @@ class PostgresOrderQueries:
         return {order_id: _decode_or_none(events) for order_id, events in streams.items()}
 
     async def load_decided_or_aborted(self, order_ids: Sequence[str]) -> Sequence[Order]:
-        """Load those of the given orders that the read model shows as decided, aborted or being cancelled."""
+        """Load those of `order_ids` that the read model shows as aborted, being cancelled or no longer pending."""
         async with self._database.read() as connection:
             matching_ids = (await connection.execute(SELECT_DECIDED_OR_ABORTED, {"order_ids": order_ids})).column()
         return (

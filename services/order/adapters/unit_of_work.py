@@ -40,7 +40,7 @@ declare("order.commit.before", "order.commit.after")
 
 @dataclass(slots=True)
 class CommittedChanges:
-    """The writes of one database transaction, passed to the commit listeners after it commits."""
+    """The orders, sagas and events that one database transaction wrote, passed to listeners after it commits."""
 
     orders: list[Order] = field(default_factory=list)
     sagas: list[SagaInstance] = field(default_factory=list)
@@ -67,7 +67,7 @@ class PostgresOrderRepository:
         return {order_id: decode_order(events) for order_id, events in streams.items()}
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
-        """Return the ids of the given orders whose stored events this replica cannot decode."""
+        """Return those of `order_ids` whose stored order events this replica cannot decode."""
         streams = await self._store.load(sorted(order_ids))
         return {order_id for order_id, events in streams.items() if not _is_readable(events)}
 
@@ -161,7 +161,7 @@ class PostgresSagaRepository:
 
 
 class PostgresUnitOfWork:
-    """The order service's repositories and idempotency barrier, bound to one database transaction."""
+    """Unit of work that binds the order service's repositories and idempotency records to one database transaction."""
 
     def __init__(
         self,

@@ -47,7 +47,9 @@ class ChoreographyTimeoutMonitor:
             await self._clock.sleep(delay_seconds)
 
     async def handle_stalled(self) -> int:
-        """Abort or park one batch of overdue checkouts, and return the size of the batch.
+        """Abort one batch of overdue choreographed checkouts, and return the size of the batch.
+
+        A checkout that is already aborted, or cannot be aborted, is parked for an operator instead.
 
         Raises:
             UnavailableError: If the database is unavailable.

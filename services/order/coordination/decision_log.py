@@ -1,8 +1,8 @@
-"""The decision log that participants query to resolve holds and prepared transactions.
+"""The decision log, which tells a participant whether to confirm or cancel what it reserved or prepared for an order.
 
 The order's events are the log. A confirmed order resolves to confirm, and an unknown order to cancel (presumed abort).
 An undecided order is first aborted in a separate commit, after which no replica can confirm it. The abort and the
-confirmation compete for the same version of the order's stream, so only one succeeds. Only committed outcomes are
+confirmation compete for the same version of the order's event stream, so only one succeeds. Only committed outcomes are
 returned. See docs/coordination.md.
 """
 
@@ -25,7 +25,7 @@ log = get_logger(__name__)
 
 
 class OrderDecisionLog:
-    """The `DecisionLog` backed by order events, which resolves the participants' in-doubt transactions."""
+    """Decision log that tells participants, from an order's events, to confirm or cancel an in-doubt transaction."""
 
     def __init__(
         self,

@@ -10,7 +10,7 @@ from services.order.ports import UnitOfWorkFactory
 
 
 class SagaFinalStepCommitter:
-    """Committer that decides a batch of orders and ends their sagas in one database transaction.
+    """Committer of the last step of sagas, which writes the orders' outcomes and ends the sagas in one transaction.
 
     A saga whose order command fails or changes nothing is not ended here. The saga executor runs its remaining steps
     one by one.

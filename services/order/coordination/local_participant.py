@@ -19,7 +19,7 @@ StepResult = dict[str, str]
 
 
 class LocalOrderParticipant:
-    """In-process saga participant that submits saga commands to the batcher for order commands."""
+    """In-process saga participant that executes the order service's own steps, such as confirming an order."""
 
     def __init__(self, command_batcher: Batcher[OrderCommand, OrderWriteResult], clock: Clock) -> None:
         self._command_batcher = command_batcher

@@ -28,7 +28,10 @@ log = get_logger(__name__)
 
 
 class NaiveCheckoutRunner:
-    """Runner that attempts each naive checkout once, at most `in_flight_max` at a time, without recovery."""
+    """Runner of naive checkouts, which call each participant once, without retries, compensation or recovery.
+
+    At most `in_flight_max` checkouts run at a time.
+    """
 
     def __init__(
         self,
@@ -58,14 +61,14 @@ class NaiveCheckoutRunner:
                 _log_abandoned(order, error)
 
     async def drain(self) -> None:
-        """Stop accepting checkouts and wait for the accepted ones to finish."""
+        """Stop accepting naive checkouts at shutdown, and wait for the accepted ones to finish."""
         await self._batcher.drain()
 
     async def _run_batch(self, orders: Sequence[Order]) -> Sequence[DockyardError | None]:
         return [await self._try_checkout(order) for order in orders]
 
     async def _try_checkout(self, order: Order) -> DockyardError | None:
-        """Run one naive checkout, and return the error that stopped it, or None if the order was decided."""
+        """Run one naive checkout, and return the error that stopped it, or None if it confirmed or closed the order."""
         try:
             await self._run_checkout(order)
         except DockyardError as error:
@@ -83,7 +86,7 @@ class NaiveCheckoutRunner:
             await self._command_batcher.submit(rejection)
 
     async def _call_participants(self, checkout: CheckoutSagaInput) -> None:
-        """Call the participants one after another, and raise at the first rejection or error."""
+        """Call inventory, payment and shipping in turn for a naive checkout, and raise at the first failure."""
         for step in STEPS:
             command = step.do(checkout, {})
             deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())

@@ -124,7 +124,10 @@ def _to_observed_event(delivery: DeliveredEvent) -> ConsumedCheckoutEvent:
 def _log_or_raise(
     outcome: OrderWriteResult | DockyardError, order_id: str, log_method: Callable[..., None], message: str
 ) -> None:
-    """Log a command's business rejection, and raise any other error so that the event is retried."""
+    """Log the outcome of an order command if it is a business rejection, and raise it if it is another error.
+
+    Raising makes the consumer retry the event that triggered the command.
+    """
     if isinstance(outcome, RejectedError):
         log_method(message, extra={"order_id": order_id, "code": outcome.code})
     elif isinstance(outcome, DockyardError):

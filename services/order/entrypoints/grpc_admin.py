@@ -1,4 +1,4 @@
-"""The admin gRPC API for inspecting and repairing transactions, equivalent to the admin REST API."""
+"""The admin gRPC API for inspecting and repairing checkouts and cancellations, equivalent to the admin REST API."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ ActionRequestMessage = (
 
 
 class TransactionAdminServicer(admin_pb2_grpc.TransactionServiceServicer):
-    """gRPC servicer that lists transactions and executes admin actions on them."""
+    """gRPC servicer with which operators inspect and repair unfinished checkouts and cancellations."""
 
     def __init__(self, queries: AdminQueries, action_service: AdminActionService) -> None:
         self._queries = queries

@@ -1,4 +1,4 @@
-"""The gRPC API through which participants query the coordinator for the outcomes of transactions."""
+"""The gRPC API through which participants ask the order service for a checkout's outcome, or if it has ended."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -243,14 +243,14 @@ class OrderTimelineOut(ResponseBody):
 
 
 async def customer_id(order: OrderIn) -> str:
-    """Return the customer of a new order, which is the key of its rate limit."""
+    """Return the customer id from a request to place an order, as the key for per-customer rate limiting."""
     return order.customer_id
 
 
 def create_router(
     application: OrderApplicationService, queries: OrderQueries, timelines: TimelineReader, order_rate: RateLimitPolicy
 ) -> APIRouter:
-    """Create the public routes of the order service."""
+    """Create the public REST routes that place, read, list and cancel orders."""
     routes = APIRouter(prefix="/v1", tags=["orders"], route_class=StrictJsonRoute)
     rate_limited = Depends(rate_limit(order_rate, key=customer_id))
     normal, sheddable = Depends(priority(Priority.NORMAL)), Depends(priority(Priority.SHEDDABLE))
@@ -367,7 +367,7 @@ async def _get_as_of(queries: OrderQueries, order_id: str, as_of: str) -> tuple[
 
 
 def _build_write_response(request: Request, response: Response, result: OrderWriteResult) -> OrderOut:
-    """Set the headers of an accepted write, and return the order as it was written."""
+    """Set the `Location` and event position headers after placing or cancelling an order, and return the body."""
     response.headers[POSITION_HEADER] = str(result.order.position)
     response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/orders/{result.order.order_id}"
     return OrderOut.model_validate(to_order_view(result.order))

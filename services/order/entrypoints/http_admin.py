@@ -1,4 +1,4 @@
-"""The admin REST API for inspecting transactions and for retrying, skipping, compensating or closing them."""
+"""The admin REST API with which operators inspect, retry, skip, compensate or close checkouts and cancellations."""
 
 from datetime import datetime
 from typing import Annotated, Literal
@@ -45,7 +45,7 @@ IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
 class _TransactionIdConvertor(Convertor[str]):
-    """Path convertor that matches a transaction id, which may contain slashes, but not an admin action's path."""
+    """URL path convertor that matches a transaction id, slashes included, unless it ends in an action like `/retry`."""
 
     regex = rf"(?!.*/(?:{'|'.join(AdminActionType)})$).*"
 
@@ -163,7 +163,7 @@ class AdminActionResultOut(ResponseBody):
 
 
 def create_router(queries: AdminQueries, action_service: AdminActionService) -> APIRouter:
-    """Create the admin routes for transactions: the queries and one route per action type.
+    """Create the admin REST routes that show, retry, skip, compensate and close checkouts and cancellations.
 
     A cancellation's id contains slashes, so the routes match ids as paths.
     """
@@ -180,7 +180,7 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
         page_size: PageSize = 50,
         page_token: PageToken = "",
     ) -> TransactionPageOut:
-        """List the unfinished transactions of all coordination modes, oldest first."""
+        """List the unfinished checkouts and cancellations, oldest first, optionally filtered by state."""
         page = await queries.list_unfinished(state, page_size, decode_page_token(page_token, "transactions", state))
         return TransactionPageOut(
             transactions=TransactionSummaryOut.from_objects(page.transactions),
@@ -207,7 +207,7 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
 
     @routes.get("/{transaction_id:transaction}")
     async def get_transaction(transaction_id: TransactionId) -> TransactionDetailOut:
-        """Return a finished or unfinished transaction with its most recent admin actions."""
+        """Return the state of a checkout or cancellation, finished or not, with operators' latest actions on it."""
         transaction = await queries.get(transaction_id)
         page = await queries.list_actions(transaction_id, RECENT_ACTIONS_MAX, "")
         return TransactionDetailOut(
@@ -221,15 +221,15 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
     async def retry_transaction(
         transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
     ) -> AdminActionResultOut:
-        """Resume a parked transaction by retrying the step that failed."""
+        """Resume a checkout or cancellation that is parked for an operator, by retrying the step that failed."""
         request = AdminActionRequest(key, AdminActionType.RETRY, transaction_id, body.operator, body.justification)
         return AdminActionResultOut.model_validate(await action_service.execute(request))
 
     @routes.post("/{transaction_id:path}/skip")
     async def skip_step(transaction_id: TransactionId, body: SkipStepIn, key: IdempotencyKey) -> AdminActionResultOut:
-        """Mark a step of a parked transaction as done, or as compensated if the transaction is compensating.
+        """Skip a stuck step of a parked saga by marking it as done, or as compensated if the saga is compensating.
 
-        The evidence is checked against the participant's records, unless `force` is set.
+        The operator's evidence is checked against the participant's records, unless `force` is set.
         """
         request = AdminActionRequest(
             key,
@@ -255,9 +255,9 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
     async def close(
         transaction_id: TransactionId, body: CloseTransactionIn, key: IdempotencyKey
     ) -> AdminActionResultOut:
-        """Close a parked transaction that has no outstanding steps.
+        """End a checkout or cancellation that is parked for an operator, without running any more steps.
 
-        Otherwise returns 409 with the steps that may be outstanding, unless `force` is set.
+        If steps may still be outstanding, returns 409 and lists them, unless `force` is set.
         """
         request = AdminActionRequest(
             key,

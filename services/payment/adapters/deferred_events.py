@@ -41,7 +41,10 @@ DELETE_DEFERRED_EVENTS = text(
 
 
 class DeferredEventPublisher:
-    """PostgreSQL implementation of the `EventPublisher` port that runs in the caller's transaction."""
+    """Publisher that adds payment result events to the outbox, at once or after the payment provider has responded.
+
+    It runs in the caller's PostgreSQL transaction.
+    """
 
     def __init__(self, connection: Connection, outbox: Outbox, clock: Clock, ids: IdGenerator) -> None:
         self._connection = connection

@@ -26,7 +26,7 @@ PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response
 
 
 class ProviderFailureKind(Enum):
-    """Classification of an unsuccessful response from the payment provider, by what may have happened."""
+    """Enum of the payment provider's unsuccessful responses: declined, rejected, unavailable or in doubt."""
 
     # The request can never succeed, so no earlier attempt did.
     DECLINED = auto()
@@ -90,14 +90,14 @@ class _ProviderResponseBody(msgspec.Struct):
 
 
 class _ProviderReply(msgspec.Struct):
-    """The provider's last response to a request, with its decoded body."""
+    """The payment provider's HTTP response to the last attempt of a request, with its decoded body."""
 
     response: httpx.Response
     body: _ProviderResponseBody
 
 
 class HttpPaymentProvider:
-    """HTTP implementation of the `PaymentProvider` port.
+    """HTTP client that charges, authorises, captures, voids and refunds card payments at the payment provider.
 
     Idempotency keys are derived from the payment id, so a retry never charges twice.
 
@@ -105,7 +105,7 @@ class HttpPaymentProvider:
         url: The provider's base URL.
         card_keys: The private keys that decrypt card tokens, separated by commas.
         timeout_seconds: The timeout of one attempt.
-        policy: The circuit breaker, bulkhead and retry budget for the provider.
+        policy: The circuit breaker, bulkhead and retry budget that protect calls to the provider.
     """
 
     def __init__(self, url: str, card_keys: str, timeout_seconds: float, policy: CallPolicy) -> None:
@@ -238,9 +238,9 @@ def _classify(reply: _ProviderReply) -> ProviderFailureKind:
 
 
 def _build_error(reply: _ProviderReply) -> DockyardError:
-    """Return the error for an unsuccessful reply from the provider.
+    """Return the exception to raise for an unsuccessful response from the payment provider.
 
-    The error is in doubt if this attempt or an earlier one may have moved money.
+    The exception is an `InDoubtError` if the last attempt or an earlier one may have moved money.
     """
     in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
     match _classify(reply):

@@ -122,7 +122,7 @@ class PostgresPaymentQueries(ParticipantQueries):
 
 
 def _parse_cursor(cursor: str) -> int:
-    """Convert a page cursor to the exclusive upper bound for posting ids.
+    """Convert a page cursor to the exclusive upper bound for the ids of the ledger postings on that page.
 
     Raises:
         InvalidRequestError: If the cursor is neither empty nor a posting id.

@@ -105,7 +105,7 @@ UPSERT_ACCOUNTS = text(
 
 
 class PostgresPaymentRepository:
-    """PostgreSQL implementation of the `PaymentRepository` port."""
+    """PostgreSQL repository that stores payments, accounts and ledger entries in the caller's transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection

@@ -1,7 +1,7 @@
 """Consumer of checkout events that starts charges and refunds in the choreographed checkout.
 
-The result event is published by the transaction that settles the payment, or by the consumer's own transaction if no
-call to the payment provider is needed.
+The result event is published by the database transaction that records the payment provider's response, or by the
+consumer's own transaction if no call to the provider is needed.
 """
 
 from collections.abc import Callable, Sequence
@@ -27,7 +27,7 @@ from services.payment.ports import UnitOfWork
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[BeginCommand]:
-    """Return the functions that build a payment command from an event, keyed by the rule's effect name."""
+    """Return the functions that build a charge or refund command from a checkout event, by effect name."""
 
     def charge(rule_match: RuleMatch) -> BeginCommand:
         checkout = rule_match.event.checkout
@@ -65,7 +65,9 @@ class CheckoutEventHandler:
         self._command_builders = command_builders
 
     async def apply(self, connection: Any, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
-        """Begin the payments for a batch of events, and return a callback that queues them after the commit.
+        """Record the charges and refunds that a batch of checkout events requires, and return an after-commit callback.
+
+        The callback queues the payments for the workers that call the payment provider, and wakes the outbox relay.
 
         Raises:
             CompensationRejectedError: If a refund is rejected.
@@ -84,9 +86,9 @@ class CheckoutEventHandler:
         self._wake_relay()
 
     async def _begin_payments(self, unit: UnitOfWork, matches: Sequence[RuleMatch]) -> list[QueuedPayment]:
-        """Begin a payment operation for each event, and return the payments that need a provider call.
+        """Begin a charge or refund for each checkout event, and return the payments that need a provider call.
 
-        Results that are already known are published. The other result events are deferred.
+        Results that are already known are published. The other result events are deferred until the provider responds.
         """
         commands = build_commands(self._command_builders, matches)
         outcomes = iter(await begin(unit, [command for command in commands if not isinstance(command, RejectedError)]))

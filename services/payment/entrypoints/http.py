@@ -66,7 +66,7 @@ class AccountOut(ResponseBody):
 
 
 class PaymentIn(RequestBody):
-    """Request body with a card payment for one transaction."""
+    """Request body that charges an amount to a customer's card."""
 
     transaction_id: TransactionId | None = Field(
         default=None,
@@ -143,7 +143,7 @@ def create_router(application: PaymentApplicationService) -> APIRouter:
 
     @routes.post("/payments", status_code=201)
     async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
-        """Charge a card, at most once per transaction."""
+        """Charge a card, at most once per transaction id, and return the payment."""
         amount = Money(body.amount.minor_units, body.amount.currency)
         if body.transaction_id is not None:
             payload = (body.transaction_id, body.account_id, amount, body.card_token)
@@ -154,7 +154,7 @@ def create_router(application: PaymentApplicationService) -> APIRouter:
 
     @routes.get("/payments/{payment_id}")
     async def get_payment(payment_id: PaymentId) -> PaymentOut:
-        """Get a payment by its id."""
+        """Get a card payment by its id, with its amount, its status and any decline code."""
         return PaymentOut.model_validate(await application.get_payment(payment_id))
 
     @routes.post("/transactions/{transaction_id:path}/refund")

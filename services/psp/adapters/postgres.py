@@ -127,13 +127,13 @@ class PostgresChargeRepository:
         self._ids = ids
 
     async def charge(self, requests: Sequence[ChargeRequest]) -> Sequence[Charge | DockyardError]:
-        """Charge or authorise once per idempotency key. Reusing a key for a different request gives an error."""
+        """Store a card charge or authorisation once per idempotency key. A reused or voided key gives an error."""
         values = self._request_columns(requests) | {"captures": [request.capture for request in requests]}
         charges = await self._write_charges(INSERT_CHARGES, values)
         return [charge_outcome(request, charges[request.key]) for request in requests]
 
     async def reverse(self, requests: Sequence[VoidByKeyRequest]) -> Sequence[Charge | DockyardError]:
-        """Void the authorisation under each idempotency key, even if it arrives later.
+        """Void card authorisations by idempotency key, and block any of them that has not arrived yet.
 
         A request for a captured charge is rejected.
         """
@@ -150,14 +150,14 @@ class PostgresChargeRepository:
         }
 
     async def _write_charges(self, statement: TextClause, values: Mapping[str, object]) -> Mapping[str, Charge]:
-        """Execute a write statement and return the resulting charges by idempotency key."""
+        """Execute an SQL statement that writes card charges, and return the written charges by idempotency key."""
         return {
             charge.key: charge
             for charge in (_charge_from_row(*row) for row in await self._database.execute_write(statement, values))
         }
 
     async def capture_or_void(self, requests: Sequence[CaptureOrVoidRequest]) -> Sequence[Charge | DockyardError]:
-        """Capture or void each authorisation. A request is rejected if its charge has the opposite final status."""
+        """Capture or void card authorisations. Capturing a voided one, or voiding a captured one, is rejected."""
         values = {
             "charge_ids": [request.charge_id for request in requests],
             "statuses": [request.status.value for request in requests],

@@ -103,7 +103,7 @@ class RefundIn(RequestBody):
 
 
 class VoidByKeyIn(RequestBody):
-    """Request body that identifies an authorisation to void by its Idempotency-Key and its details."""
+    """Request body that identifies a card authorisation to void by its Idempotency-Key, amount and reference."""
 
     key: Annotated[
         str,

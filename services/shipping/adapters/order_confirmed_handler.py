@@ -1,4 +1,4 @@
-"""Shipping's consumer of `OrderConfirmed` events, which is used in every coordination mode."""
+"""The shipping service's consumer of `OrderConfirmed` events, which releases shipments for dispatch."""
 
 from collections.abc import Sequence
 

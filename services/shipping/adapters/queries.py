@@ -42,7 +42,7 @@ HOLDS = HoldSqlStatements("shipments")
 
 
 class PostgresShippingQueries(ParticipantQueries):
-    """PostgreSQL queries for shipments, carriers and audit trails."""
+    """Read-only PostgreSQL queries for shipments, carriers and the history of each transaction's booking."""
 
     def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)

@@ -144,7 +144,7 @@ UPDATE_DAILY_CAPACITY = text(
 
 
 class PostgresShippingRepository:
-    """PostgreSQL implementation of the `ShippingRepository` port."""
+    """PostgreSQL repository that reads, locks and writes carriers, their daily capacity and shipments."""
 
     def __init__(self, connection: Connection, outbox: Outbox, ids: IdGenerator, *, wait_for_locks: bool) -> None:
         self._connection = connection
@@ -214,7 +214,7 @@ class PostgresShippingRepository:
             )
 
     async def release(self, transaction_ids: Collection[str]) -> None:
-        """Release the held or booked shipments of these confirmed orders for dispatch."""
+        """Mark the held or booked shipments of confirmed orders as released, so that they can be dispatched."""
         await self._connection.execute(RELEASE_SHIPMENTS, {"transaction_ids": sorted(transaction_ids)})
 
     async def lock_shipment(self, shipment_id: str) -> Shipment | None:
@@ -254,7 +254,7 @@ class PostgresShippingRepository:
 
 
 class ShippingUnitOfWork(PostgresUnitOfWork):
-    """Unit of work for the shipping database."""
+    """Unit of work that groups changes to carriers, shipments and outbox events in one database transaction."""
 
     def __init__(self, connection: Connection, barrier: Barrier, wait_for_locks: bool, ids: IdGenerator) -> None:
         super().__init__(connection, barrier)

@@ -10,7 +10,7 @@ from services.shipping.handlers import BookShipment, ShippingAction, build_booki
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[ParticipantCommand[ShippingAction]]:
-    """Return the functions that build a shipping command from an event, keyed by the rule's effect name."""
+    """Return the functions that turn a checkout event into a command to book or cancel a shipment, by name."""
 
     def book_shipment(rule_match: RuleMatch) -> ParticipantCommand[ShippingAction]:
         ship_to = rule_match.event.checkout.ship_to

@@ -1,4 +1,4 @@
-"""The gRPC API of the shipping service: the REST operations, plus command batches for coordinators."""
+"""The gRPC API of the shipping service: the REST operations, plus command batches from checkout coordinators."""
 
 from collections.abc import AsyncIterator
 from typing import Any

@@ -127,7 +127,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
 
     @routes.post("/carriers", status_code=201)
     async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
-        """Create a carrier, or update its name and its daily capacity in the given zones."""
+        """Create a carrier, or update its name and its daily parcel capacity in each destination zone listed."""
         carrier_zones = [CarrierZoneCapacity(body.carrier_id, item.zone, item.parcels_per_day) for item in body.zones]
         await application.create_carrier(key, body.carrier_id, body.name, carrier_zones)
         return CarrierOut.model_validate(body)
@@ -181,7 +181,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
-        """Get the shipping audit trail of a transaction, including how long capacity was held or locked."""
+        """Get the history of a transaction's shipment booking, including how long capacity was held or locked."""
         trail = await application.get_trail(transaction_id)
         return trail_to_response(transaction_id, trail)
 

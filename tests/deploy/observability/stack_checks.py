@@ -94,7 +94,7 @@ def find_orphans(spans: list[JaegerSpan]) -> list[JaegerSpan]:
 
 @dataclass(frozen=True, slots=True)
 class OrderTraceIds:
-    """The trace ids of the test orders of one coordination mode."""
+    """The trace ids of the test orders of one checkout mode: one that is forcibly sampled, and the rejected ones."""
 
     force_sampled: str
     rejected: tuple[str, ...]
@@ -102,7 +102,10 @@ class OrderTraceIds:
 
 @pytest.fixture(scope="module")
 def trace_ids(shop: PlatformClient) -> dict[str, OrderTraceIds]:
-    """Place orders in every coordination mode up front, so that the tests wait only once for tail sampling."""
+    """Place a confirmed order and three rejected ones in each checkout mode, and return their trace ids by mode.
+
+    Placing them up front lets the tests wait only once for tail sampling.
+    """
     return {
         coordination: OrderTraceIds(
             place_order(shop, coordination, tracestate="dockyard=keep"),
@@ -156,7 +159,10 @@ def send_traces(
 
 
 def test_tail_sampling_retains_all_anomalies_and_a_tenth_of_the_rest(traces: JaegerClient) -> None:
-    """Use synthetic traces, because a real order could be slow or fail by accident."""
+    """Check that the collector keeps all failed, slow, retried and rejected traces, and about 10% of the others.
+
+    The traces are synthetic, because a real order could be slow or fail by accident.
+    """
     send_traces(traces, "ordinary", ORDINARY_TRACE_COUNT)
     send_traces(traces, "failed", 20, status=StatusCode.ERROR)
     send_traces(traces, "slow", 20, seconds=1.1)

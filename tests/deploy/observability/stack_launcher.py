@@ -45,7 +45,7 @@ class JaegerClient:
         return [] if response.status_code == 404 else _parse_spans(response.raise_for_status().json()["data"][0])
 
     def count_traces(self, service: str) -> int:
-        """Return the number of traces from the last hour that have a span of this service, up to 1,500."""
+        """Return the number of Jaeger traces from the last hour that have a span from `service`, up to 1,500."""
         response = self.api.get("/api/traces", params={"service": service, "limit": "1500", "lookback": "1h"})
         return len(response.raise_for_status().json()["data"])
 
@@ -109,7 +109,7 @@ class PrometheusClient:
 
 @contextmanager
 def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[PrometheusClient]:
-    """Run Prometheus with the platform's alert rules against the given services, and yield a client.
+    """Run Prometheus with the platform's alert rules, scraping the services at `addresses`, and yield a client.
 
     To keep the tests short, it scrapes every second and alerts fire without a pending period.
     """

@@ -1,4 +1,4 @@
-"""Checks that the alerts, dashboards and scrape targets match the code, without running Prometheus."""
+"""Tests that the alerts, dashboards and scrape targets match the code, without running Prometheus."""
 
 import re
 
@@ -20,7 +20,7 @@ def test_alerts_and_dashboards_reference_existing_metrics() -> None:
 
 
 def test_dashboard_shows_participant_command_latency() -> None:
-    """Check that a dashboard's method filter matches each participant's streaming command RPC."""
+    """Check that a latency dashboard covers the gRPC method on which each service receives checkout commands."""
     dashboards = " ".join(path.read_text() for path in (CONFIG_DIR / "dashboards").glob("*.json"))
     patterns = re.findall(r'dockyard_grpc_call_duration_seconds_bucket{method=~\\"([^"\\]+)', dashboards)
     for contract in CONTRACTS.values():

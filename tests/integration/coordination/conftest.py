@@ -1,4 +1,4 @@
-"""Fixtures for the coordination contract: one shared platform whose services the tests can kill."""
+"""Fixtures for the tests of checkout guarantees: one shared platform whose services the tests can kill."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -27,7 +27,7 @@ SOLD_OUT_PRODUCT = {
 
 @contextmanager
 def open_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHarness]:
-    """Start a platform and add the sold-out product to its catalogue."""
+    """Start all services, add a sold-out product, and yield a test harness that can kill the services."""
     with start_platform(PlatformOptions(provision_only=True)) as platform:
         shop = PlatformClient(platform)
         harness = CoordinationHarness(platform, shop, SETTINGS)

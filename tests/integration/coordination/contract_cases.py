@@ -1,4 +1,4 @@
-"""Test cases for the contract that every coordination mode must satisfy.
+"""Test cases for the guarantees that a checkout must keep, whether it runs as a saga, TCC or two-phase commit.
 
 Each case takes the harness and a coordination mode, and raises `ContractViolationError` if a guarantee is violated.
 `FAULT_CASES` are the cases in which something fails. The naive mode has no log and no compensation, so it must violate
@@ -81,7 +81,7 @@ def cancelled_while_running(harness: CoordinationHarness, coordination: str) -> 
 
 
 def _cancel_during_charge(harness: CoordinationHarness, coordination: str) -> str:
-    """Cancel an order while the payment provider is paused, so that it cannot finish first. Return its id."""
+    """Cancel a new order while the paused payment provider blocks its charge, and return the order id."""
     with harness.paused("psp"):
         order_id = harness.place(harness.make_request(coordination))
         harness.wait_for_rows("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
@@ -125,7 +125,7 @@ def duplicate_messages(harness: CoordinationHarness, coordination: str) -> None:
 
 
 def _redeliver_while_running(harness: CoordinationHarness, order_id: str) -> None:
-    """Force redelivery during the checkout, and check that no service publishes an event twice."""
+    """Force event redelivery during a checkout, and check that no service publishes an event twice."""
     harness.force_redelivery()
     harness.wait_until_consumed()
     duplicated = [kind for kind, ids in _event_ids_by_type(harness, order_id).items() if len(ids) > 1]
@@ -133,7 +133,7 @@ def _redeliver_while_running(harness: CoordinationHarness, order_id: str) -> Non
 
 
 def _redeliver_after_settling(harness: CoordinationHarness, order_id: str) -> None:
-    """Force redelivery after the checkout has finished, and check that no new event is published."""
+    """Force event redelivery after a checkout has finished, and check that no new event is published."""
     harness.wait_until_consumed()
     event_ids = _event_ids_by_type(harness, order_id)
     harness.force_redelivery()
@@ -152,7 +152,7 @@ def _event_ids_by_type(harness: CoordinationHarness, order_id: str) -> dict[str,
 def _resend_commands(
     harness: CoordinationHarness, coordination: str, order: Mapping[str, Any], ship_to: Mapping[str, str]
 ) -> None:
-    """Send the coordinator's commands again in reverse order: the confirm or undo first, then the action."""
+    """Resend an order's saga commands to each participant in reverse order: any confirm or undo, then the action."""
     order_id, confirmed = order["order_id"], order["status"] == "confirmed"
     final_operation = (
         UNDO if not confirmed else CONFIRM if EXECUTION_MODES[coordination] is not ExecutionMode.IMMEDIATE else None
@@ -169,7 +169,7 @@ def _resend_commands(
 
 
 def late_messages(harness: CoordinationHarness, coordination: str) -> None:
-    """Deliver an action after its order was compensated. It must be rejected or get its stored result."""
+    """Check that a saga command or event that arrives after its order was compensated leaves no effect."""
     if coordination == "choreographed":
         order_id = _cancel_during_charge(harness, coordination)
         _redeliver_after_settling(harness, order_id)
@@ -181,7 +181,7 @@ def late_messages(harness: CoordinationHarness, coordination: str) -> None:
 
 
 def undo_before_do(harness: CoordinationHarness, coordination: str) -> None:
-    """Deliver the compensation before its action. Neither may have an effect (G6)."""
+    """Check that a saga step has no effect if its compensation arrives first (guarantee G6)."""
     order_id = IdGenerator(SystemClock()).new("ord")
     if coordination == "choreographed":
         _abort_before_start(harness, order_id)
@@ -239,7 +239,7 @@ def shipping_outage(harness: CoordinationHarness, coordination: str) -> None:
 
 
 def _run_outage(harness: CoordinationHarness, coordination: str, service: str) -> None:
-    """Stop a participant until the order is blocked on it, then restart it. The order must be confirmed."""
+    """Kill a participant service, restart it once an order is blocked on it, and check that the order is confirmed."""
     harness.services[service].kill()
     try:
         request = harness.make_request(coordination)
@@ -253,7 +253,7 @@ def _run_outage(harness: CoordinationHarness, coordination: str, service: str) -
 
 
 def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service: str, order_id: str) -> None:
-    """Wait until the order cannot progress further without the unavailable service."""
+    """Wait until an order cannot progress further without the stopped service, or is abandoned in naive mode."""
     if coordination == "choreographed":
         pending_event = (
             EVENT_TYPE_PREFIX
@@ -274,7 +274,7 @@ def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service
 
 
 def coordinator_crash(harness: CoordinationHarness, coordination: str) -> None:
-    """Kill the order service while the card is being charged. The order must still be confirmed."""
+    """Check that an order is still confirmed if the order service is killed while the card is being charged."""
     request = harness.make_request(coordination)
     with harness.paused("psp"):
         order_id = harness.place(request)
@@ -287,7 +287,7 @@ def coordinator_crash(harness: CoordinationHarness, coordination: str) -> None:
 
 
 def hold_expires(harness: CoordinationHarness, coordination: str) -> None:
-    """Let a hold expire while the order is undecided. The order must match the outcome that inventory receives."""
+    """Check that an order and its stock stay consistent if the stock hold expires before the checkout is decided."""
     if coordination in {"tcc", "twophase"}:
         harness.restart(
             "inventory",
@@ -319,7 +319,7 @@ def race_for_last_item(harness: CoordinationHarness, coordination: str) -> None:
 
 
 def mixed_modes_share_a_product(harness: CoordinationHarness, coordination: str) -> None:
-    """Concurrent orders for one product are all confirmed, even though two-phase orders keep its row locked."""
+    """Check that concurrent orders for one product are all confirmed, although two-phase commits lock its row."""
     coordinations = (coordination, "orchestrated" if coordination == "twophase" else "twophase")
     requests = [harness.make_request(mode) for mode in coordinations for _ in range(CONCURRENT_ORDERS)]
     with ThreadPoolExecutor(len(requests)) as customers:

@@ -1,4 +1,4 @@
-"""Harness for the coordination contract: a full platform with killable services, and checks of its state."""
+"""Harness for the tests of checkout guarantees: a full platform with killable services, and checks of its state."""
 
 import asyncio
 import signal
@@ -41,11 +41,11 @@ PENDING_MESSAGES_QUERY = """
 
 
 class ContractViolationError(AssertionError):
-    """Error raised when a guarantee of the coordination contract is violated."""
+    """Assertion error raised when a checkout breaks a guarantee under test, such as leaving no hold behind."""
 
 
 def expect(condition: bool, message: str) -> None:
-    """Raise `ContractViolationError` if the condition is false."""
+    """Fail the test case with `ContractViolationError` and the message if the condition is false."""
     if not condition:
         raise ContractViolationError(message)
 
@@ -87,7 +87,7 @@ class SyncDatabaseClient:
 
 
 class CoordinationHarness:
-    """Driver that places orders, kills services and checks the resulting state.
+    """Test harness that places orders, kills services and checks the resulting state.
 
     The `check*` and `wait*` methods raise `ContractViolationError` if their condition is not met.
     """
@@ -128,7 +128,7 @@ class CoordinationHarness:
         self.services[service].start(failpoint, **{**self._settings.get(service, {}), **settings})
 
     def restart(self, service: str, failpoint: str = "", **settings: str) -> None:
-        """Kill the service and start it again."""
+        """Kill a service's process and start it again, optionally with a failpoint to crash at and other settings."""
         self.services[service].kill()
         self.start(service, failpoint, **settings)
 
@@ -142,7 +142,7 @@ class CoordinationHarness:
             self.services[service].signal(signal.SIGCONT)
 
     def disable_safeguard(self, safeguard: str, services: Collection[str]) -> None:
-        """Restart these services with the safeguard disabled. An empty name enables it again."""
+        """Restart the named services with one safeguard, such as "inbox", disabled. An empty name enables it again."""
         for name in services:
             self.services[name].disabled_feature = safeguard
             self.restart(name)
@@ -161,20 +161,20 @@ class CoordinationHarness:
         return OrderSubmission(fresh_key(coordination), body)
 
     def send(self, request: OrderSubmission, wait_seconds: int = 0) -> httpx.Response | None:
-        """Send the request once and return the response, or None on a connection error or timeout."""
+        """Send a request to place an order once, and return the response, or None on a connection error or timeout."""
         try:
             return self.shop.post("order", "/v1/orders", request.body, key=request.key, prefer=f"wait={wait_seconds}")
         except httpx.HTTPError:
             return None
 
     def place(self, request: OrderSubmission) -> str:
-        """Send the request until it is accepted, and return the order id."""
+        """Send a request to place an order until it is accepted, and return the order id."""
         order = self._send_until(request, lambda order: True, 0, OUTCOME_TIMEOUT_SECONDS)
         expect(bool(order), f"the order service did not accept {request.key}")
         return str(order["order_id"])
 
     def place_and_wait(self, request: OrderSubmission) -> dict[str, Any]:
-        """Send the request until the order is no longer pending, and return the order."""
+        """Repeat a request to place an order until the order is no longer pending, and return the order."""
         order = self._send_until(request, lambda order: order["status"] != "pending", 2, self.outcome_timeout_seconds)
         expect(bool(order), f"the {request.coordination} order with key {request.key} did not finish")
         return order
@@ -201,13 +201,13 @@ class CoordinationHarness:
         return result
 
     def send_in_background(self, request: OrderSubmission) -> threading.Thread:
-        """Send the request once from a new thread, and return the thread."""
+        """Send a request to place an order once from a new thread, and return the thread."""
         customer = threading.Thread(target=self.send, args=(request,))
         customer.start()
         return customer
 
     def cancel(self, order_id: str) -> None:
-        """Send a cancel request until it is accepted."""
+        """Send a request to cancel an order until the order service accepts it."""
         key = fresh_key("cancel")
 
         def try_send() -> bool:
@@ -226,7 +226,7 @@ class CoordinationHarness:
         return dict(self.shop.get("order", f"/v1/orders/{order_id}").json())
 
     def wait_for_status(self, order_id: str, *statuses: str) -> str:
-        """Wait until the order has one of these statuses, and return that status."""
+        """Wait until an order has one of `statuses`, and return that status."""
         last_status = [""]
 
         def has_status() -> bool:
@@ -255,14 +255,14 @@ class CoordinationHarness:
         return self._databases.rows(service, query, *arguments)
 
     def wait_for_rows(self, service: str, query: str, *arguments: Any) -> None:
-        """Wait until the query returns at least one row."""
+        """Wait until an SQL query returns at least one row in a service's database."""
         has_rows = wait_until(
             lambda: bool(self.rows(service, query, *arguments)), SystemClock(), OUTCOME_TIMEOUT_SECONDS
         )
         expect(has_rows, f"the query returned no rows in {service}: {query} {arguments}")
 
     def wait_for_log(self, service: str, *fragments: str) -> None:
-        """Wait until the service has logged a line that contains all these fragments."""
+        """Wait until a service has logged a line that contains all of `fragments`."""
         log = self.platform.home.log(f"{service}-forked")
 
         def is_logged() -> bool:
@@ -275,34 +275,37 @@ class CoordinationHarness:
         )
 
     def violations(self, order_ids: Collection[str]) -> list[GuaranteeViolation]:
-        """Run the audit once the platform is idle, and return the violations that name these orders or no order."""
+        """Run the consistency audit once idle, and return the violations that name one of `order_ids` or no order."""
         report = asyncio.run(
             audit_databases(self.platform.database_urls, SystemClock(), SETTLE_TIMEOUT_SECONDS, lambda _: None)
         )
         return [item for item in report.violations if _concerns(item, order_ids)]
 
     def check(self, coordination: str, *order_ids: str) -> None:
-        """Check that the audit passes and that the coordination mode's guarantees hold for these orders."""
+        """Check that orders pass the consistency audit and keep the guarantees of their coordination mode."""
         self.audit(order_ids)
         for order_id in order_ids:
             self.check_mode_guarantees(coordination, order_id)
 
     def audit(self, order_ids: Collection[str]) -> None:
-        """Raise `ContractViolationError` if the audit finds a violation that names these orders or no order."""
+        """Raise `ContractViolationError` if a consistency audit violation names one of `order_ids` or no order."""
         violations = self.violations(order_ids)
         expect(
             not violations, "\n".join(f"{item.guarantee} {item.rule} {item.ids}: {item.message}" for item in violations)
         )
 
     def check_mode_guarantees(self, coordination: str, order_id: str) -> None:
-        """Check that no hold remains, the log has settled, and a rejected TCC or two-phase order was not charged."""
+        """Check that an order's checkout has ended or is parked for an operator, and that it left no hold.
+
+        A rejected TCC or two-phase order must also never have been charged.
+        """
         self._check_no_holds(order_id)
         self._check_log_settled(coordination, order_id)
         if coordination in {"tcc", "twophase"} and self.order(order_id)["status"] == "rejected":
             self._check_no_charge(order_id)
 
     def check_all(self, order_ids: Collection[str]) -> None:
-        """Check that the audit passes and that no stock or shipment is still held for these orders."""
+        """Check that orders pass the consistency audit and that no stock or shipment is still held for them."""
         self.audit(order_ids)
         condition = " WHERE transaction_id = ANY($1::text[]) AND status = 'held'"
         for service, table in (("inventory", "deductions"), ("shipping", "shipments")):

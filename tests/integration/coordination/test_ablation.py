@@ -1,4 +1,4 @@
-"""Ablation tests: disabling a safeguard makes a contract case fail, which shows that the safeguard is needed."""
+"""Ablation tests: disabling a safeguard, such as the inbox, breaks a checkout guarantee, so it is needed."""
 
 from collections.abc import Iterator
 
@@ -34,7 +34,7 @@ DEFAULT_ABLATIONS = {ablation[0]: ablation for ablation in reversed(ABLATIONS)}.
 
 @pytest.fixture(scope="module")
 def ablated_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHarness]:
-    """Start a separate platform, so that the inconsistent data does not affect other tests."""
+    """Provide a harness on a separate platform, so that data corrupted by disabled safeguards affects no other test."""
     with open_harness(start_platform) as harness:
         yield harness
 

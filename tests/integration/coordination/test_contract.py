@@ -1,4 +1,4 @@
-"""Tests that every safe coordination mode satisfies one contract, which the naive mode violates under faults."""
+"""Tests that every coordination mode keeps the checkout guarantees, except the naive mode when something fails."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Crash recovery: in every coordination mode, each service is killed at each of its failpoints.
+"""Tests of crash recovery: in each checkout mode, every service is killed at each of its injected crash points.
 
 After the restart, the order's records must equal those of the same order placed without a crash.
 """
@@ -42,7 +42,10 @@ PREPARE_FAILPOINTS = (
 
 
 def second_hit(name: str) -> str:
-    """Return the failpoint for the second commit or call. An attempt that was rolled back does not count."""
+    """Return a failpoint setting that crashes a service at its second commit or provider call, not its first.
+
+    An attempt that was rolled back does not count.
+    """
     return f"{name.rpartition('.')[0]}.after,{name}"
 
 
@@ -94,7 +97,7 @@ def _crash_points() -> Iterator[CrashScenario]:
 
 
 def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
-    """Return the order service's failpoints that a checkout with this outcome reaches."""
+    """Return the order service's crash points that a checkout reaches when it ends as confirmed or as rejected."""
     saga, rejected_step = CHECKOUT_SAGAS[coordination], REJECTED_STEPS[coordination]
     names = [name for name in saga_failpoints(saga) if name not in TAKEOVER_FAILPOINTS and not name.endswith(":Parked")]
     if outcome == "confirmed":
@@ -134,7 +137,7 @@ def _marks(point: CrashScenario) -> list[pytest.MarkDecorator]:
 
 
 def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) -> dict[str, Any]:
-    """Return an order's records without the differences that are not errors.
+    """Return an order's database records without the rows that may differ between two correct runs.
 
     TCC and two-phase commit call all participants at once. If one rejects, another may have held and then released, or
     never have held at all. Both are correct, so released holds are left out.
@@ -150,7 +153,7 @@ def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) 
 
 @pytest.fixture(scope="module")
 def baseline(harness: CoordinationHarness) -> Callable[[str, str], dict[str, Any]]:
-    """Return a function that gives the records of an order with this mode and outcome when nothing crashes."""
+    """Provide a function that returns an order's records after a crash-free run, by coordination mode and outcome."""
 
     @cache
     def baseline_records(coordination: str, outcome: str) -> dict[str, Any]:
@@ -163,7 +166,7 @@ def baseline(harness: CoordinationHarness) -> Callable[[str, str], dict[str, Any
 
 @pytest.fixture(scope="module")
 def crashed_orders() -> dict[str, list[str]]:
-    """Collect the ids of the orders that were interrupted by a crash, by coordination mode."""
+    """Provide a shared dict in which tests record the ids of crash-interrupted orders, by coordination mode."""
     return {}
 
 
@@ -230,7 +233,10 @@ def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
 def test_audit_finds_no_violation_after_the_crashes(
     suite: str, coordination: str, harness: CoordinationHarness, crashed_orders: dict[str, list[str]]
 ) -> None:
-    """Audit all orders at once, at the end of both `make test` and `make sweep`."""
+    """Check that the consistency audit finds no violation in the orders that the crash tests interrupted.
+
+    The test runs at the end of both `make test` and `make sweep`.
+    """
     harness.audit(crashed_orders.get(coordination, []))
 
 

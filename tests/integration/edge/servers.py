@@ -26,7 +26,7 @@ DEFAULT_CONNECTION_OPTIONS = GrpcServerConnectionOptions()
 
 @asynccontextmanager
 async def serve_http(app: ASGIApp, options: HttpServerOptions = HTTP_OPTIONS) -> AsyncIterator[httpx.AsyncClient]:
-    """Serve the application on a free port as a service does, and yield a client for it."""
+    """Serve an ASGI application on a free port with the production HTTP server, and yield a client for it."""
     listener = socket.create_server(("127.0.0.1", 0))
     server = HttpServer(app, listener, options)
     port = listener.getsockname()[1]

@@ -276,7 +276,7 @@ async def test_port_handover_loses_no_call(inventory: FakeInventoryServicer) -> 
 
 
 async def wait_until_served_by(expected: FakeInventoryServicer, peer: grpc.aio.Channel) -> None:
-    """Call repeatedly until the expected server responds. Any failed call fails the test."""
+    """Repeat a gRPC call until the `expected` fake server responds. Any failed call fails the test."""
     while (await fetch_product(peer, "server-name")).product.name != expected.name:
         pass
 

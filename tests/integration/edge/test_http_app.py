@@ -110,7 +110,7 @@ def berths_router(body_read_ended: asyncio.Event) -> APIRouter:
 
 
 class FakeReadinessCheck:
-    """Readiness check for `/readyz` that fails while `is_ready` is false."""
+    """Fake readiness check for `/readyz` that fails while `is_ready` is false."""
 
     is_ready = True
 
@@ -142,7 +142,7 @@ async def client(app: FastAPI) -> AsyncIterator[httpx.AsyncClient]:
 
 @pytest_asyncio.fixture
 async def admin_client() -> AsyncIterator[httpx.AsyncClient]:
-    """Yield an HTTP client for the admin application."""
+    """Provide an in-process HTTP client for an example service's admin application (metrics and health probes)."""
     transport = httpx.ASGITransport(create_admin_app("example"))
     async with httpx.AsyncClient(transport=transport, base_url="http://example") as http_client:
         yield http_client

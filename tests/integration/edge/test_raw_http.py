@@ -64,7 +64,10 @@ def app() -> FastAPI:
 
 @asynccontextmanager
 async def connect(client: httpx.AsyncClient) -> AsyncIterator[socket.socket]:
-    """Open a plain socket. Unlike an asyncio stream, it can still read a response after a write has failed."""
+    """Yield a plain socket connected to the test server.
+
+    Unlike an asyncio stream, it can still read a response after a write has failed.
+    """
     with socket.socket() as connection:
         connection.setblocking(False)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
@@ -73,7 +76,7 @@ async def connect(client: httpx.AsyncClient) -> AsyncIterator[socket.socket]:
 
 
 async def send(connection: socket.socket, pieces: Iterable[bytes]) -> bool:
-    """Send the pieces, and return False if the server closed the connection before the last one."""
+    """Send chunks of bytes on a socket, and return False if the server closed the connection before the last one."""
     try:
         for piece in pieces:
             await asyncio.get_running_loop().sock_sendall(connection, piece)
@@ -83,7 +86,7 @@ async def send(connection: socket.socket, pieces: Iterable[bytes]) -> bool:
 
 
 async def receive(connection: socket.socket, responses: int | None = None) -> bytes:
-    """Read until `responses` status lines have arrived or, by default, until the server closes the connection."""
+    """Return the bytes read until `responses` HTTP status lines have arrived or the server closes the socket."""
     received = b""
     with suppress(ConnectionError):
         while len(STATUS_LINE.findall(received)) != responses:

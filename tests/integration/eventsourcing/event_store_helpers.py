@@ -1,4 +1,4 @@
-"""Helpers that write and read event streams in tests."""
+"""Test helpers that append events to the PostgreSQL event store and read them back."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -36,7 +36,10 @@ async def execute_all(url: str, *statements: str) -> None:
 async def append_events(
     database: Database, stream_id: str, *types: str, after: int = 0
 ) -> AppendResult | VersionConflictResult:
-    """Append events of these types to a stream, with `after` as the expected version."""
+    """Append one event per type name to an event store stream, and return the result or a version conflict.
+
+    `after` is the version that the stream is expected to have.
+    """
     async with database.transaction() as connection:
         events = [NewEvent(type_, b"{}", NOON) for type_ in types or ("Placed",)]
         (outcome,) = await PostgresEventStore(connection).append([AppendRequest(stream_id, after, events)])
@@ -49,7 +52,7 @@ async def read_page(database: Database, after: int = START_POSITION, limit: int 
 
 
 async def visible_events(database: Database, after: int = START_POSITION) -> list[str]:
-    """Return the stream id and version of each event that a reader sees after this position."""
+    """Return the stream id and version of each event that an event store reader sees after position `after`."""
     return [f"{event.stream_id} {event.version}" for event in (await read_page(database, after)).events]
 
 
@@ -67,7 +70,7 @@ async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.
 
 
 def insert_event_sql(stream_id: str, version: int = 1) -> str:
-    """Return an SQL statement that inserts one event."""
+    """Return an SQL statement that inserts one test event into the event store's table."""
     return (
         "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"  # noqa: S608  (test constants)
         f" VALUES ('{stream_id}', {version}, 'Placed', '{{}}', '', now())"

@@ -1,4 +1,4 @@
-"""Tests that the projector applies each event once and in order, and quarantines streams it cannot apply."""
+"""Tests that the projector applies each event to a read model once, in order, and quarantines failing streams."""
 
 import asyncio
 from collections.abc import Sequence
@@ -35,7 +35,7 @@ SELECT_LAST_VERSION = text("SELECT coalesce(max(version), 0) FROM shown WHERE st
 
 
 class SampleProjection:
-    """Projection that inserts one row per event.
+    """Test projection that inserts one read model row per event.
 
     It fails on an unknown event type, and on "Heavy" and "Immense" events, whose weights the table cannot store.
     """
@@ -62,7 +62,7 @@ class SampleProjection:
             return list((await connection.execute(SELECT_ROWS)).column())
 
     async def quarantined(self) -> dict[str, int]:
-        """Return the number of attempts for each quarantined stream."""
+        """Return the number of attempts for each event stream that was quarantined because an event failed to apply."""
         async with self.database.read() as connection:
             result = await connection.execute(text("SELECT stream_id, attempts FROM quarantined_streams"))
             return {row[0]: row[1] for row in result}
@@ -75,7 +75,7 @@ async def sample(url: str, database: Database) -> SampleProjection:
 
 
 async def set_retry_time(database: Database, *, hours: int = 0) -> None:
-    """Schedule the next retry of every quarantined stream for `hours` hours from now."""
+    """Schedule the projector's next retry of every quarantined (failed) event stream for `hours` from now."""
     async with database.read() as connection:
         await connection.execute(
             text("UPDATE quarantined_streams SET retry_at = now() + make_interval(hours => :hours)"), {"hours": hours}

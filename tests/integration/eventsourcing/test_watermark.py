@@ -1,4 +1,4 @@
-"""Tests of the event store's watermark: readers skip no event and wait only for open event writers."""
+"""Tests that event store readers skip no event and wait only for open transactions that append events."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -38,7 +38,7 @@ async def test_an_open_writer_blocks_readers_and_is_not_skipped(url: str, databa
 
 
 class AfterQueryHookConnection:
-    """Connection wrapper that runs a callback once, after the first `execute`."""
+    """Test wrapper for a database connection that runs a callback once, after the first `execute`."""
 
     def __init__(self, connection: Connection, callback: Callable[[], Awaitable[object]]) -> None:
         self._connection = connection
@@ -123,7 +123,7 @@ async def test_a_reader_resumes_after_a_partial_page(database: Database) -> None
 
 @dataclass
 class ConcurrentWritersState:
-    """The (stream id, version) pairs committed so far, and the number of writers that are still running."""
+    """State shared by a test's concurrent event writers: the committed events and how many writers still run."""
 
     committed: set[tuple[str, int]] = field(default_factory=set)
     active_writers: int = WRITERS
@@ -151,7 +151,10 @@ def seeded_rng(seed: int) -> Random:
 
 
 async def write(database: Database, progress: ConcurrentWritersState, number: int, rng: Random) -> None:
-    """Run transactions that append to new streams and, half of the time, to one stream shared by all writers."""
+    """Run one test writer's transactions, which append events and roll back at random, and record the commits.
+
+    Each transaction appends to new event streams and, half of the time, to one stream shared by all writers.
+    """
     for iteration in range(TRANSACTIONS):
         appends = [(f"{number}-{iteration}-{part}", 0) for part in range(rng.randint(1, 3))]
         if rng.random() < 0.5:

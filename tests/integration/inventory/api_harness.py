@@ -1,4 +1,4 @@
-"""Harness that serves the inventory service on real sockets, wired as in production."""
+"""Test harness that serves the inventory service on real sockets, wired as in production."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -69,7 +69,7 @@ class InventoryHarness(BatchParticipantHarness[ParticipantCommand[InventoryActio
 
 @asynccontextmanager
 async def open_inventory(url: str) -> AsyncIterator[InventoryHarness]:
-    """Yield an inventory harness that is seeded with ten lamps and one rope."""
+    """Yield a test harness for the inventory service's handlers, with ten lamps and one rope in stock."""
     async with open_resources("inventory", settings_for(InventorySettings, url)) as resources:
         inventory = InventoryHarness(resources)
         await inventory.execute(create_products("first", lamp=10, rope=1))

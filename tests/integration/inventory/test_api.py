@@ -302,7 +302,7 @@ def build_command(
 
 
 async def execute_batch(inventory: InventoryApiClients, *commands: inventory_pb2.Command) -> list[str]:
-    """Call `ExecuteBatch` and return a short summary of each result, such as "stock_deducted"."""
+    """Send commands to inventory's `ExecuteBatch` RPC, and summarise each result, such as "stock_deducted"."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)

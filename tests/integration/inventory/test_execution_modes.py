@@ -1,4 +1,4 @@
-"""Tests of the inventory service's batch API in every execution mode, and of its audit trail."""
+"""Tests of inventory's batch gRPC API with immediate, held and prepared deductions, and of its audit trail."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -39,7 +39,7 @@ async def inventory(make_database: DatabaseFactory) -> AsyncIterator[InventoryAp
 
 
 async def seed_products(service: InventoryApiClients) -> None:
-    """Create ten lamps and one rope through the REST API."""
+    """Create two test products through inventory's REST API: a lamp with ten in stock and a rope with one."""
     price = {"minor_units": 4900, "currency": "EUR"}
     products = [
         {"sku": sku, "name": sku, "price": price, "on_hand": count} for sku, count in (("lamp", 10), ("rope", 1))
@@ -68,7 +68,7 @@ def build_command(
 
 
 async def execute_batch(inventory: InventoryApiClients, *commands: inventory_pb2.Command) -> list[str]:
-    """Call `ExecuteBatch` and return a short summary of each result, such as "confirmed lamp=2"."""
+    """Send commands to inventory's `ExecuteBatch` RPC, and summarise each result, such as "confirmed lamp=2"."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)

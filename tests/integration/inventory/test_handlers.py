@@ -169,9 +169,9 @@ async def insert_product(inventory: InventoryHarness, product: Product) -> None:
 
 
 async def test_failed_command_leaves_no_barrier_claim(inventory: InventoryHarness) -> None:
-    """Check that a failed command leaves no claim in the idempotency barrier.
+    """Check that a failed inventory command leaves no idempotency record, so that a retry runs it exactly once.
 
-    With a leftover claim, two concurrent retries would both find it unfinished and both run the command.
+    With a leftover record, two concurrent retries would both find it unfinished and both run the command.
     """
     receipt = build_command(
         BarrierKey("key:k", "receive-stock", Operation.DO), ["unicorn", 1], ReceiveStock("unicorn", 1)

@@ -1,4 +1,4 @@
-"""A test of the baseline measurement of `dockyard bench --baseline`."""
+"""Test that the plain SQL benchmark of `dockyard bench --baseline` gives results and leaves no tables behind."""
 
 import os
 

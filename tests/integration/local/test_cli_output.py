@@ -1,4 +1,4 @@
-"""Tests of each command's output for a running platform: at several terminal widths, in a pipe and as JSON."""
+"""Tests of each CLI command's output for a running platform: at several terminal widths, in a pipe and as JSON."""
 
 import fcntl
 import json
@@ -35,7 +35,7 @@ ESCAPED = r"[red]not wanted\u202e any more"
 
 
 class FakeTerminal(StringIO):
-    """A text buffer that reports itself as a terminal."""
+    """Fake terminal: a text buffer whose `isatty` returns True."""
 
     def isatty(self) -> bool:
         return True
@@ -51,13 +51,16 @@ class CliRunResult(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CliHarness:
-    """An in-process runner of CLI commands for one platform. `ids` fills the placeholders in a command."""
+    """Test harness that runs CLI commands in process against one local platform.
+
+    `ids` fills the placeholders in a command, such as `{order}`.
+    """
 
     platform: LocalPlatform
     ids: Mapping[str, str]
 
     def run(self, command: str, width: int = PIPE, *extra_args: str) -> CliRunResult:
-        """Run a CLI command on a fake terminal of the given width, or in a pipe if the width is `PIPE`."""
+        """Run a CLI command on a fake terminal `width` columns wide or in a pipe, and return its result."""
         args = [word.format(**self.ids) for word in command.split()]
         out, err = (StringIO(), StringIO()) if width == PIPE else (FakeTerminal(), FakeTerminal())
         with pytest.MonkeyPatch.context() as patch:
@@ -112,14 +115,14 @@ def cli(start_platform: PlatformFactory) -> Iterator[CliHarness]:
 
 
 def stalled_cancellation(cli: CliHarness, order_id: str) -> str:
-    """Assert that the only unfinished transaction is the order's cancellation, at its refund. Return its id."""
+    """Assert that the only unfinished saga is an order's cancellation, stuck at its refund, and return its id."""
     transactions = json.loads(cli.run("tx list --json").out)["transactions"]
     assert [order_id in item["transaction_id"] and "refund" in item["waits_for"] for item in transactions] == [True]
     return str(transactions[0]["transaction_id"])
 
 
 def assert_background_results(cli: CliHarness) -> None:
-    """Assert that the read model, the stored spans and the logs have what the tests look for."""
+    """Assert that the `order list`, `trace` and `logs` commands already show the test order's data."""
     for command in ("order list", "trace {order}", "logs {order}"):
         output = cli.run(command).out
         assert [item for item in COMMANDS[command] if item.format(**cli.ids) not in output] == []

@@ -40,7 +40,7 @@ def prefix() -> str:
 
 @pytest_asyncio.fixture
 async def admin(postgres_server: str, prefix: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
-    """Yield an admin connection, and afterwards drop every database and role whose name starts with `prefix`."""
+    """Provide a PostgreSQL admin connection, then drop every database and role whose name starts with `prefix`."""
     connection = await asyncpg.connect(postgres_server)
     yield connection
     for (name,) in await connection.fetch("SELECT datname FROM pg_database WHERE starts_with(datname, $1)", prefix):
@@ -105,7 +105,7 @@ async def test_existing_role_gets_the_new_password(
 async def create_admin(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, privileges: str
 ) -> str:
-    """Create a login role with the given privileges, and return its URL."""
+    """Create a PostgreSQL login role with `privileges`, such as "CREATEDB", and return its connection URL."""
     await admin.execute(f"CREATE ROLE {name} LOGIN {privileges} PASSWORD 'secret'")
     return build_database_url(postgres_server, "postgres", name, "secret")
 

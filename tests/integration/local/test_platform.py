@@ -45,7 +45,7 @@ def full_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
 
 @pytest.fixture(scope="module")
 def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalPlatform]:
-    """Yield a platform with its own PostgreSQL and Redis. Tests call `up` first, in case it was stopped."""
+    """Provide a local platform with its own PostgreSQL and Redis. Tests call `up` first, in case it was stopped."""
     platform = LocalPlatform.open(server_directory / tmp_path_factory.mktemp("isolated").name)
     platform.up(PlatformOptions(port_offset=private_port_offset(3), services=("psp",)))
     yield platform
@@ -56,7 +56,7 @@ def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -
 def unstarted(
     server_directory: Path, administrator: TempDatabaseManager, redis_server: str
 ) -> Iterator[tuple[LocalPlatform, PlatformOptions]]:
-    """Yield a platform that is not yet running, and the options that start it on the session's servers."""
+    """Provide a local platform that is not yet running, and options to start it on the shared PostgreSQL and Redis."""
     platform = LocalPlatform.open(server_directory / f"unstarted-{secrets.token_hex(4)}")
     yield (
         platform,

@@ -31,7 +31,7 @@ def home(server_directory: Path) -> Iterator[Path]:
 
 
 def clean_environ(**variables: str) -> dict[str, str]:
-    """Return this process's environment without its `DOCKYARD_*` variables, plus the given variables."""
+    """Return this process's environment without its `DOCKYARD_*` variables, with `variables` added."""
     return {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")} | variables
 
 
@@ -58,7 +58,7 @@ def process_ids(status: dict[str, Any]) -> list[ProcessIdentity]:
 
 
 def error_message(result: "subprocess.CompletedProcess[str]", code: int) -> str:
-    """Assert that a command failed with this exit code, and return the error line that follows its progress."""
+    """Assert that a CLI command failed with exit code `code`, and return its error line without the progress lines."""
     assert result.returncode == code, result.stderr
     assert result.stdout == ""
     *progress, message = result.stderr.strip().splitlines()

@@ -1,4 +1,4 @@
-"""Tests of the shared PostgreSQL and Redis fixtures."""
+"""Tests that the shared pytest fixtures provide isolated PostgreSQL databases and an empty Redis."""
 
 import os
 from pathlib import Path

@@ -38,7 +38,7 @@ ROOT = Path(__file__).parents[3]
 
 @pytest.fixture
 def work_dir(server_directory: Path) -> Iterator[Path]:
-    """Yield a temporary directory that the servers' OS user can enter."""
+    """Provide a temporary directory that the OS user who runs PostgreSQL and Redis can enter."""
     directory = server_directory / secrets.token_hex(4)
     directory.mkdir(mode=0o711)
     yield directory

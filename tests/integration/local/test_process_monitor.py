@@ -43,7 +43,7 @@ CLEAN_EXIT_SCRIPT = SIGTERM_TEMPLATE.format("sys.exit(0)")
 
 
 class ProcessMonitorHarness:
-    """A `RestartingProcessMonitor` for a small Python script, with a record of every state change."""
+    """Test harness that runs a Python script under a `RestartingProcessMonitor` and records every state change."""
 
     def __init__(
         self,

@@ -39,7 +39,7 @@ PRIVILEGES_SQL = """
 
 @pytest.fixture
 def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Path]:
-    """Yield a secrets directory for the session's PostgreSQL, with database names unique to this test run."""
+    """Provide generated deployment secrets in a directory, for uniquely named databases on the test PostgreSQL."""
     directory = tmp_path / "secrets"
     address = urlsplit(administrator.url).netloc.rpartition("@")[2]
     SecretsDirectory(directory).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
@@ -52,7 +52,7 @@ def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Pa
 
 
 def target_database_urls(directory: Path) -> Mapping[str, str]:
-    """Return the read-only database URLs that CLI commands take from the deployment's target file."""
+    """Return the read-only database URLs from `target.json`, the file that tells the CLI how to reach a deployment."""
     return RemoteDeployment.from_file(directory / "tools" / "target.json").database_urls
 
 

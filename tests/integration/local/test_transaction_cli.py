@@ -1,4 +1,4 @@
-"""Tests of `dockyard tx` against the order service's real admin API."""
+"""Tests of the operator's `dockyard tx` commands for unfinished checkouts, against the real order admin API."""
 
 import asyncio
 import json
@@ -25,7 +25,7 @@ AUDIT_ARGS = ("--operator", "olga", "--reason", "the bank was down")
 
 
 class TransactionCliRunner:
-    """A runner of `dockyard tx` commands against one admin API."""
+    """Test helper that runs the operator's `dockyard tx` commands in a subprocess, against one order admin API."""
 
     def __init__(self, admin: AdminActionHarness, url: str) -> None:
         self.admin = admin
@@ -48,7 +48,7 @@ class TransactionCliRunner:
         return value
 
     async def run_failing(self, code: int, *arguments: str) -> str:
-        """Assert that a command fails with the same exit code and message with and without `--json`.
+        """Assert that a `dockyard tx` command fails with exit code `code` and one message, with and without `--json`.
 
         Returns:
             The human-readable error output.

@@ -22,7 +22,7 @@ NO_INTERNET = {"HTTPS_PROXY": "http://127.0.0.1:1", "NO_PROXY": "127.0.0.1", "UV
 
 @pytest.fixture
 def wheels(tmp_path: Path) -> Path:
-    """Build a wheel and a requirements file that pins it. Return the directory of the wheel."""
+    """Provide a directory with a test wheel, and write a requirements file that pins the wheel's hash."""
     directory = tmp_path / "index/private-package"
     directory.mkdir(parents=True)
     with zipfile.ZipFile(directory / WHEEL, "w") as wheel:
@@ -38,7 +38,7 @@ def wheels(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def index(wheels: Path, tmp_path: Path) -> Iterator[str]:
-    """Serve the wheel over HTTPS with a certificate that only `ca.pem` vouches for. Yield the URL."""
+    """Provide the URL of an HTTPS package index that serves the test wheel, trusted only through `ca.pem`."""
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -51,7 +51,7 @@ def index(wheels: Path, tmp_path: Path) -> Iterator[str]:
 
 
 def install(directory: Path, pip_conf: str = "", **variables: str) -> str:
-    """Install the requirements in `directory`. Return the error output, which is empty on success."""
+    """Install a directory's `requirements.txt` with uv, and return the error output, which is empty on success."""
     (directory / "pip.conf").write_text(pip_conf)
     environ = {"PATH": os.environ["PATH"], "HOME": str(directory), "PIP_CONFIG_FILE": str(directory / "pip.conf")}
     options = [

@@ -1,4 +1,4 @@
-"""Messaging harness: an outbox, a relay, a broker, and two consumer groups that insert one row per event."""
+"""Test harness for messaging: an outbox, a relay, a broker, and two consumer groups that insert a row per event."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -40,7 +40,7 @@ INSERT_EFFECT = text(
 
 
 class InstantSleepClock(ManualClock):
-    """Manual clock whose `sleep` advances the time and returns immediately."""
+    """Fake clock whose `sleep` advances the time and returns immediately."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
@@ -48,12 +48,12 @@ class InstantSleepClock(ManualClock):
 
 
 def stream_key(subject: str) -> str:
-    """Return the Redis key of the stream that carries this subject's events."""
+    """Return the key of the Redis stream that carries the events of one subject (ordering key, such as an order id)."""
     return PREFIX + stream_for(TOPIC, SOURCE, subject)
 
 
 class MessagingHarness:
-    """A publisher and two consumer groups that share one database, driven step by step."""
+    """Test harness with an outbox relay and two consumer groups on one database, which a test drives step by step."""
 
     def __init__(self, url: str, redis_url: str) -> None:
         self.url = url
@@ -82,17 +82,17 @@ class MessagingHarness:
         return Consumer(self.database, self.broker, group, apply, clock or self.clock)
 
     async def send(self, *events: tuple[str, str]) -> None:
-        """Add events, given as (id, subject), to the outbox in one transaction."""
+        """Add test events, each an (event id, ordering key) pair, to the outbox in one transaction."""
         async with self.database.transaction() as connection:
             await Outbox(connection).add([make_event(id_, subject) for id_, subject in events])
 
     async def publish(self) -> None:
-        """Run the relay until it is idle, starting with a reconciliation of the broker against the outbox."""
+        """Publish the outbox to Redis until the relay is idle, after it has checked Redis for lost events."""
         self.clock.advance(RECONCILE_INTERVAL_SECONDS)
         await run_until_idle(self.relay.step)
 
     async def consume(self, *groups: str) -> None:
-        """Run these consumer groups (by default, all) until they are idle, then retry their deferred messages."""
+        """Run the named consumer groups (by default, all) until they are idle, then retry their deferred messages."""
         for group in groups or GROUPS:
             await run_until_idle(partial(self.consumers[group].step, 0))
             self.clock.advance(OFFSET_RESYNC_INTERVAL_SECONDS)
@@ -104,7 +104,7 @@ class MessagingHarness:
         return await worker.step()
 
     async def deliver(self, *groups: str) -> None:
-        """Publish and consume everything. The second round delivers any events that had to be republished."""
+        """Publish all outbox events and consume them, in two rounds so that republished events also arrive."""
         for _ in range(2):
             await self.publish()
             await self.consume(*groups)
@@ -118,7 +118,7 @@ class MessagingHarness:
         return [str(row[0]) for row in await self.rows(query, group, subject)]
 
     async def deferred_ids(self, *, dead_lettered: bool) -> list[str]:
-        """Return the event ids of the dead letters, or of the other deferred messages, oldest first."""
+        """Return the event ids of the dead letters, or of the messages that wait for a retry, oldest first."""
         query = "SELECT event_id FROM deferred_messages WHERE parked = $1 ORDER BY message_id"
         return [str(row[0]) for row in await self.rows(query, dead_lettered)]
 
@@ -136,7 +136,7 @@ class MessagingHarness:
 
 
 async def run_until_idle(step: Callable[[], Awaitable[int]]) -> None:
-    """Call `step` until it reports that it did no work."""
+    """Call a relay's or consumer's `step` function until it reports that it did no work."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while await step():
             pass
@@ -147,7 +147,7 @@ def make_event(id_: str, subject: str) -> OutgoingEvent:
 
 
 def numbered_events(count: int, subject: str = "ord_1", after: int = 0) -> list[tuple[str, str]]:
-    """Return `count` (id, subject) pairs for one subject, with the ids e01, e02 and so on."""
+    """Return `count` test events as (event id, ordering key) pairs, with the ids e01, e02 and so on."""
     return [(f"e{number:02}", subject) for number in range(after + 1, after + count + 1)]
 
 

@@ -1,4 +1,4 @@
-"""Recovery from data loss in the broker: every event is still applied exactly once and in order."""
+"""Tests that every event is still applied exactly once and in order after the Redis broker loses data."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -27,7 +27,7 @@ METADATA_KEY = STREAM_KEY.replace(PREFIX, METADATA_PREFIX.format(NAMESPACE))
 
 
 async def _restore_old_snapshot(redis: Redis) -> None:
-    """Simulate a restore from a snapshot that contains only the first event."""
+    """Simulate restoring Redis from an old snapshot whose stream contains only the first event."""
     entries: Any = await redis.xrange(STREAM_KEY, count=1)
     await redis.flushdb()
     for entry, fields in entries:
@@ -35,12 +35,12 @@ async def _restore_old_snapshot(redis: Redis) -> None:
 
 
 async def _add_foreign_entry(redis: Redis) -> None:
-    """Simulate another program that writes to the same stream key."""
+    """Simulate another program that adds an unrelated entry to the Redis stream that carries the test's events."""
     await redis.xadd(STREAM_KEY, {"hello": "world"})
 
 
 async def _occupy_next_id(redis: Redis) -> None:
-    """Simulate another program that takes the entry id of the next event."""
+    """Simulate another program that takes the Redis stream entry id that the next event needs."""
     await redis.xadd(STREAM_KEY, {"hello": "world"}, id="6-0")
 
 
@@ -86,7 +86,7 @@ async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: Me
 
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness: MessagingHarness) -> None:
-    """Check that no event is lost or repeated if the broker loses data before the relay's next reconciliation."""
+    """Check that no event is lost or repeated if Redis loses data between two of the outbox relay's checks."""
     await harness.send(*numbered_events(5))
     await harness.publish()
     await LOSSES[loss](harness.redis)
@@ -112,7 +112,7 @@ async def test_recovers_from_loss_without_new_events(loss: str, harness: Messagi
 
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness: MessagingHarness) -> None:
-    """Check that an idle relay still repairs a stream that the broker has lost."""
+    """Check that an outbox relay with nothing to publish still repairs a Redis stream that has lost data."""
     await harness.send(*numbered_events(5))
     for _ in range(3):
         await harness.deliver()
@@ -181,7 +181,7 @@ async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness
 
 
 async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: MessagingHarness) -> None:
-    """Check that a new database ignores the consumer offsets that its predecessor left in the broker."""
+    """Check that no event is skipped when a recreated database meets stale consumer offsets in Redis."""
     await harness.send(*numbered_events(5))
     await harness.deliver()
     for table in ("outbox_streams", "inbox", "effects"):

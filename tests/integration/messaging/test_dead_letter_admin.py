@@ -1,4 +1,4 @@
-"""Listing, retrying and skipping dead letters, over REST and gRPC on every service."""
+"""Tests of listing, retrying and skipping dead letters, over REST and gRPC on every service."""
 
 from collections.abc import Mapping
 from importlib import import_module
@@ -24,7 +24,7 @@ WITH_EVIDENCE = OperatorAuditInfo("ada", "the event is obsolete", "ticket 7")
 
 @pytest_asyncio.fixture
 async def admin(harness: MessagingHarness) -> PostgresDeadLetterAdmin:
-    """Dead-letter the second of an order's four events, so that the last two are deferred."""
+    """Provide a dead letter admin where the second of an order's four events is a dead letter blocking the last two."""
     harness.poison = {"e02"}
     await harness.send(*numbered_events(4))
     await harness.deliver(INVENTORY_GROUP)

@@ -1,4 +1,4 @@
-"""Delivery from the outbox through Redis: each event applies once and in order, with any number of replicas."""
+"""Tests that outbox events sent through Redis apply once and in order, with any number of replicas."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -70,7 +70,7 @@ async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarne
 
 
 async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness: MessagingHarness) -> None:
-    """Check that no event is misnumbered when a paused relay resets a stream to an offset that is now stale."""
+    """Check that events apply once and in order when a paused outbox relay resets a Redis stream to a stale offset."""
 
     class PauseBeforeResetBroker(RedisStreamsBroker):
         async def reset_stream(self, stream: str, writer: str, after: int) -> None:
@@ -98,7 +98,7 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
 
 
 async def test_alternating_relays_publish_without_delay(harness: MessagingHarness) -> None:
-    """Check that two relays that take turns each publish a new event in their next step.
+    """Check that two outbox relays that take turns each publish a new event in their next step.
 
     Each step of a choreographed checkout waits for the previous event, so publishing delays add up.
     """
@@ -123,7 +123,7 @@ async def test_a_lagging_replica_does_not_reapply_consumed_messages(harness: Mes
 
 
 class SleepRecordingClock(InstantSleepClock):
-    """Instant clock that records the duration of each sleep."""
+    """Fake clock that returns from each sleep immediately and records the requested duration."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -154,7 +154,7 @@ async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarnes
 
 
 async def test_a_replica_that_made_progress_does_not_back_off(harness: MessagingHarness) -> None:
-    """Check that a consumer replica that has just applied messages does not back off after a lost claim.
+    """Check that a consumer replica that has just made progress does not back off when another claims its messages.
 
     The other replica may be backing off, so this one must continue.
     """
@@ -185,7 +185,7 @@ async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHar
 
 
 async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: MessagingHarness) -> None:
-    """Check that no message is lost when a replica defers a batch while another claims one of its streams."""
+    """Check that no message is lost when a consumer defers a batch while another replica applies part of it."""
 
     async def lose_the_race(connection: Connection, delivery: DeliveredEvent) -> None:
         harness.before_apply = no_op

@@ -1,4 +1,4 @@
-"""Lag metrics for the outbox, consumers and deferred messages, also while the broker or a consumer is down."""
+"""Tests of the lag metrics for the outbox, consumers and deferred messages, also during an outage."""
 
 import pytest
 from redis.asyncio import Redis

@@ -1,4 +1,4 @@
-"""Event ordering: a subject's events follow lock order, and an open transaction delays only its own events."""
+"""Tests that an order's events are delivered in lock order, and an open transaction delays only its own events."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -14,7 +14,7 @@ from tests.waiting import until
 
 @asynccontextmanager
 async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.Connection]:
-    """Open a separate connection for a concurrent writer, and close it when the block ends."""
+    """Yield a separate database connection for a concurrent outbox writer, and close it when the block ends."""
     connection = await asyncpg.connect(harness.url)
     try:
         yield connection
@@ -23,7 +23,7 @@ async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.
 
 
 async def write(connection: Any, id_: str, subject: str) -> None:
-    """Lock the subject and then add an event to the outbox, as every writer must."""
+    """Lock the row of an event's subject (ordering key), then add the event to the outbox, as every writer must."""
     await connection.execute("SELECT FROM subjects WHERE subject = $1 FOR UPDATE", subject)
     await insert_into_outbox(connection, make_event(id_, subject))
 

@@ -1,4 +1,4 @@
-"""Deferred messages and dead letters: a message that cannot be applied blocks only its own subject."""
+"""Tests that a failing message is retried or dead-lettered, and blocks only messages with its ordering key."""
 
 import asyncio
 from functools import partial
@@ -112,7 +112,7 @@ async def test_transient_failures_never_dead_letter_a_message(harness: Messaging
 
 
 async def test_deferred_messages_are_retried_in_one_transaction(harness: MessagingHarness) -> None:
-    """Check that the deferred messages of several subjects are retried in one database transaction.
+    """Check that deferred messages with different ordering keys are retried in one database transaction.
 
     A contended row may be free only briefly.
     """

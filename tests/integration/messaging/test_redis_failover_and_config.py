@@ -55,7 +55,7 @@ async def closing() -> AsyncIterator[AsyncExitStack]:
 
 @pytest.fixture
 def start_server(closing: AsyncExitStack, tmp_path: Path) -> RedisServerStarter:
-    """Provide an async function that starts Redis with the given configuration lines and returns its port."""
+    """Provide an async function that starts a Redis server with extra configuration lines and returns its port."""
 
     async def start(*directives: str) -> int:
         port = free_port()
@@ -73,7 +73,7 @@ def start_server(closing: AsyncExitStack, tmp_path: Path) -> RedisServerStarter:
 
 
 class RedisFailoverProxy:
-    """TCP proxy that gives Redis a stable address, as a managed service does, and simulates a failover.
+    """Test TCP proxy that gives Redis a stable address, as a managed service does, and simulates a failover.
 
     New connections go to the port `target`. Existing ones stay with the old server.
     """
@@ -90,7 +90,7 @@ class RedisFailoverProxy:
         return self
 
     def drop_connections(self) -> None:
-        """Discard all further data of the existing connections, without closing them."""
+        """Simulate a silent network failure: keep the proxy's connections open, but discard their data."""
         self._dropped.update(self._writers)
 
     async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""Harness for admin actions: a real database and saga executor, fake participants, and the admin APIs."""
+"""Test harness for operator actions on stuck checkouts: a real database and saga executor, fake participants."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -77,7 +77,7 @@ PARKED_AT_CONFIRM: SagaEntries = (
 
 
 class RecordingParticipant:
-    """Fake participant that records each command. Commands block while `gate` is cleared."""
+    """Fake saga participant that records each command it receives. Commands block while `gate` is cleared."""
 
     def __init__(self) -> None:
         self.calls: list[str] = []
@@ -93,7 +93,7 @@ class RecordingParticipant:
         return {}
 
     def operations_for(self, order_id: str) -> list[str]:
-        """Return the operations (do, confirm or undo) received for one order."""
+        """Return the saga operations (do, confirm or undo) that the fake participant received for one order."""
         return [item.split()[0] for item in self.calls if item.endswith(f" {order_id}")]
 
     async def wait_for_calls(self, order_id: str, times: int) -> None:
@@ -102,7 +102,10 @@ class RecordingParticipant:
 
 
 class FakeParticipantStateReader:
-    """Fake reader of participant states. No participant has an active effect until a test sets one."""
+    """Fake reader of what inventory, payment and shipping still have for an order, such as a charge or a booking.
+
+    Every service reports nothing until a test sets its state.
+    """
 
     def __init__(self) -> None:
         self.states = {name: ParticipantEffectsReport(name) for name in sorted(REMOTE_PARTICIPANTS)}
@@ -128,7 +131,7 @@ class FakeParticipantStateReader:
 
 
 class AdminActionHarness:
-    """Harness that runs admin actions on a real database and saga executor, with fake participants."""
+    """Test harness that runs operator actions (retry, skip, compensate, close) on sagas with fake participants."""
 
     def __init__(self, orders: OrderHarness) -> None:
         self.orders = orders
@@ -153,7 +156,7 @@ class AdminActionHarness:
 
     @asynccontextmanager
     async def run_executor(self) -> AsyncIterator[None]:
-        """Run the saga executor for the duration of the block, and notify it of each commit."""
+        """Run the saga executor for the duration of the block, and notify it of each committed order change."""
         self.orders.uow_factory.on_commit = self.coordinators.on_commit
         async with asyncio.TaskGroup() as group:
             task = group.create_task(self.executor.run())
@@ -166,7 +169,10 @@ class AdminActionHarness:
         return self.membership.token
 
     async def park(self, order_id: str, *entries: AnyLogEntry, coordination: str = ORCHESTRATED) -> None:
-        """Place an order and write these entries to its checkout's saga log. A TCC order is also confirmed."""
+        """Place a test order and write `entries` to its saga log, usually to leave it parked for an operator.
+
+        A TCC order is also confirmed.
+        """
         await self.orders.place(order_id, coordination)
         await self.append_log(order_id, Started(), *entries)
         if coordination == TCC:
@@ -187,7 +193,10 @@ class AdminActionHarness:
         evidence: str = "",
         **overrides: Any,
     ) -> AdminActionResult:
-        """Execute an admin action. `overrides` may set `justification` and `force`."""
+        """Execute an operator action, such as retry or skip, on a checkout or cancellation, and return the result.
+
+        `overrides` may set `justification` and `force`.
+        """
         request = AdminActionRequest(
             key or f"{action_type}-{transaction_id}",
             action_type,
@@ -209,7 +218,7 @@ class AdminActionHarness:
         evidence: str = "",
         **overrides: Any,
     ) -> str:
-        """Execute an admin action and return its outcome, or the error code if it is rejected."""
+        """Execute an operator action, such as retry or skip, and return its outcome, or the error code if rejected."""
         try:
             return (await self.execute(action_type, transaction_id, key, step, evidence, **overrides)).action.outcome
         except DockyardError as error:
@@ -221,7 +230,7 @@ class AdminActionHarness:
         return await self.queries.get(transaction_id)
 
     async def log_entry_types(self, transaction_id: str) -> list[str]:
-        """Return the type names of the entries in the transaction's saga log."""
+        """Return the type names of the entries in a checkout's or cancellation's saga log, such as "StepDone"."""
         sagas = await self.log.load([transaction_id])
         return [type(record.entry).__name__ for record in sagas[transaction_id].records]
 
@@ -229,7 +238,7 @@ class AdminActionHarness:
         return list((await self.queries.list_actions(transaction_id, 100, "")).actions)
 
     async def outcomes(self, transaction_id: str = "") -> list[str]:
-        """Return the type and outcome of each recorded admin action, newest first."""
+        """Return the type and outcome of each recorded operator action, such as "retry resumed", newest first."""
         return [f"{item.action_type} {item.outcome}" for item in await self.actions(transaction_id)]
 
     async def wait_until_finished(self, *transaction_ids: str) -> None:

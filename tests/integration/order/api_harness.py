@@ -1,4 +1,4 @@
-"""Harness that serves the public order API of one replica over REST and gRPC."""
+"""Test harness that serves the public order API of one replica over REST and gRPC."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -43,7 +43,7 @@ PlaceOrderBatchHandler = Callable[[Sequence[PlaceOrderRequest]], Awaitable[Seque
 
 @dataclass(frozen=True, slots=True)
 class NormalisedOrderResponse:
-    """An order API response in a protocol-neutral form: the order and its read position, or an error code."""
+    """An order API response in one form for REST and gRPC tests: the order and its event position, or an error code."""
 
     order_id: str = ""
     status: str = ""
@@ -53,7 +53,7 @@ class NormalisedOrderResponse:
 
 
 class OrderClient(Protocol):
-    """Client of the order API, implemented for both REST and gRPC."""
+    """Interface of the test clients for the order API, implemented for both REST and gRPC."""
 
     async def place(
         self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED
@@ -61,11 +61,11 @@ class OrderClient(Protocol):
     async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> NormalisedOrderResponse: ...
     async def get(self, order_id: str, after: str = "") -> NormalisedOrderResponse: ...
     async def list_orders(self, after: str = "") -> tuple[list[NormalisedOrderResponse], str]:
-        """Return the newest orders and the read position, or an empty list and the error code."""
+        """Return the newest orders and the event position that they reflect, or [] and the error code."""
         ...
 
     async def get_positions(self, order_id: str) -> list[str]:
-        """Return the read positions reported with the order's first version, its history and its timeline."""
+        """Return the event store positions that the API reports with an order's first version, history and timeline."""
         ...
 
 
@@ -170,14 +170,14 @@ def _from_proto(order: order_pb2.Order, position: str = "") -> NormalisedOrderRe
 
 
 class StubCatalogueLoader:
-    """Catalogue loader that treats every product as already loaded."""
+    """Stub product catalogue loader that treats every product as already loaded."""
 
     async def ensure_loaded(self, skus: Collection[str]) -> None:
         return
 
 
 class EmptyAuditTrailReader:
-    """Audit trail reader that returns no participant history."""
+    """Stub audit trail reader that returns no inventory, payment or shipping history for any order."""
 
     async def fetch(self, order_id: str) -> list[ParticipantTimeline]:
         return []
@@ -185,7 +185,7 @@ class EmptyAuditTrailReader:
 
 @dataclass(frozen=True, slots=True)
 class OrderApiHarness:
-    """The REST and gRPC clients of one running order replica, with its harness and application service."""
+    """Test harness for one running order replica: its REST and gRPC clients and its application service."""
 
     orders: OrderHarness
     rest: RestOrderClient
@@ -197,7 +197,7 @@ class OrderApiHarness:
 async def open_api(
     orders: OrderHarness, clock: Clock | None = None, place_handler: PlaceOrderBatchHandler | None = None
 ) -> AsyncIterator[OrderApiHarness]:
-    """Serve the order API over REST and gRPC.
+    """Serve the order API over REST and gRPC for a test, and yield a harness with clients for both.
 
     Waiting requests see only the commits of this replica. `place_handler` replaces the handler that stores new orders.
     """

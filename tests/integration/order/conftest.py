@@ -14,6 +14,6 @@ async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
 
 @pytest_asyncio.fixture
 async def replica(orders: OrderHarness) -> AsyncIterator[OrderHarness]:
-    """Open a second replica on the same database."""
+    """Provide a test harness for a second order service replica on the same database as the first."""
     async with open_orders(orders.url) as replica:
         yield replica

@@ -1,4 +1,4 @@
-"""Harness for the order service on a real database: run commands, deliver events and inspect the stored state."""
+"""Test harness for the order service on a real database: run commands, deliver events and inspect the state."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -84,7 +84,7 @@ class OrderHarness:
         return result.order
 
     async def execute(self, command: OrderCommand) -> str:
-        """Execute a command and return the order's new status, or the error code if it is rejected."""
+        """Execute an order command, such as confirm, and return the order's new status or the error code."""
         try:
             return str((await self.command_batcher.submit(command)).order.status)
         except DockyardError as error:
@@ -101,17 +101,17 @@ class OrderHarness:
     # Incoming events.
 
     async def consume(self, *deliveries: DeliveredEvent) -> None:
-        """Apply events as the consumer does: in one transaction, followed by the after-commit callback."""
+        """Apply checkout events to their orders as the consumer does: in one transaction, then notify the listeners."""
         async with self.database.transaction() as connection:
             after_commit = await self.checkout_handler.apply(connection, deliveries)
         after_commit()
 
     async def expire_deadlines(self, *order_ids: str) -> None:
-        """Set the choreography deadlines of these orders to now."""
+        """Make choreographed checkouts overdue by setting their deadlines to now."""
         await self.rows("UPDATE choreographies SET deadline_at = now() WHERE order_id = ANY($1)", list(order_ids))
 
     async def append_unknown_event(self, order_id: str) -> None:
-        """Append an event of an unknown type to the order's stream, as a newer release might."""
+        """Append an event of an unknown type to an order's event stream, as a newer release might."""
         await self.rows(
             "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"
             " VALUES ($1, 2, 'OrderTeleported', '{}', '', now())",
@@ -137,7 +137,7 @@ class OrderHarness:
         return [event.type for event in await self.queries.get_events(order_id)]
 
     async def choreography_state(self, order_id: str) -> str:
-        """Return the choreography's status and last event, or "none" if the order has no choreography."""
+        """Return the status and last event of an order's choreographed checkout, or "none" if it has none."""
         rows = await self.rows("SELECT status, last_event FROM choreographies WHERE order_id = $1", order_id)
         return f"{rows[0][0]} {rows[0][1]}".strip() if rows else "none"
 
@@ -148,7 +148,7 @@ class OrderHarness:
         return [f"{event} {detail}".strip() for event, detail in rows]
 
     async def outbox_events(self, topic: str = CHECKOUTS_TOPIC) -> list[Message]:
-        """Return the events in the outbox for this topic, oldest first."""
+        """Return the order service's outbox events for one topic as protobuf messages, oldest first."""
         rows = await self.rows("SELECT type, data FROM outbox WHERE topic = $1 ORDER BY sequence", topic)
         return [getattr(events_pb2, type_.rpartition(".")[2]).FromString(data) for type_, data in rows]
 
@@ -207,5 +207,5 @@ def stock_returned(order_id: str, code: str) -> DeliveredEvent:
 
 
 def committed_statuses(commits: Sequence[CommittedChanges]) -> list[str]:
-    """Return the id and status of each order that was passed to the commit listener."""
+    """Return the id and status of each order in a list of committed changes, such as "o1 confirmed"."""
     return [f"{order.order_id} {order.status}" for committed in commits for order in committed.orders]

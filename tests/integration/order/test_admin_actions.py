@@ -1,4 +1,4 @@
-"""Admin queries and actions on a real database: outcomes, rejections, audit records and races."""
+"""Tests of operator queries and actions on unfinished checkouts: outcomes, rejections, audit records and races."""
 
 import asyncio
 from collections import Counter
@@ -36,7 +36,7 @@ async def admin(orders: OrderHarness) -> AsyncIterator[AdminActionHarness]:
 
 
 async def create_cancellation(admin: AdminActionHarness, *entries: AnyLogEntry, order_id: str = "o1") -> str:
-    """Create a confirmed order whose cancellation saga has these log entries, and return the saga id."""
+    """Create a confirmed order with a cancellation saga whose log ends with `entries`, and return the saga id."""
     await admin.park(order_id, *PARKED_AT_PIVOT)
     await admin.orders.confirm(order_id)
     await admin.orders.cancel(order_id)
@@ -53,7 +53,7 @@ async def create_parked_choreography(admin: AdminActionHarness, order_id: str = 
 
 
 async def create_abandoned_naive_order(admin: AdminActionHarness, order_id: str = "o1") -> None:
-    """Create a pending naive order that was placed long ago, together with its read model row."""
+    """Create an old pending order in naive (uncoordinated) mode, together with its read model row."""
     await admin.orders.place(order_id, NAIVE)
     await admin.orders.rows(
         "INSERT INTO order_view VALUES ($1, 'ada', 'pending', '', 'naive', '[]', 0, 'EUR', '{}', $2, $2, 1)",
@@ -209,7 +209,7 @@ async def test_compensate_undoes_a_running_checkout(admin: AdminActionHarness) -
 
 
 async def test_unnotified_checkout_compensates_at_the_pivot(admin: AdminActionHarness) -> None:
-    """Check that a checkout aborted by an operator compensates at its pivot even if the executor is not notified.
+    """Check that a checkout aborted by an operator is compensated, not confirmed, even if its saga is not notified.
 
     This happens when another replica owns the saga.
     """
@@ -516,7 +516,7 @@ async def test_compensate_racing_the_coordinator_has_one_outcome(admin: AdminAct
 
 
 async def place_and_compensate(admin: AdminActionHarness, order_id: str, coordination: str, calls: int) -> str:
-    """Place an order, compensate it after `calls` participant calls, and return the action's outcome.
+    """Place an order, compensate it as an operator after `calls` participant calls, and return the outcome.
 
     If `calls` exceeds the number of calls before the pivot, wait until the checkout has finished instead.
     """

@@ -1,4 +1,4 @@
-"""The admin API over REST and gRPC: both protocols behave the same and return the standard errors."""
+"""Tests that the order service's admin API behaves the same over REST and gRPC, and returns standard errors."""
 
 from collections.abc import AsyncIterator
 from typing import Any

@@ -46,7 +46,7 @@ NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 async def serve_order_service(
     url: str, http_options: HttpServerOptions = HTTP_OPTIONS, **settings: Any
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """Serve the order service with all its participants unreachable."""
+    """Serve the order service with inventory, payment and shipping unreachable, and yield HTTP and gRPC clients."""
     with closed_port() as port:
         addresses = dict.fromkeys(ADDRESS_SETTINGS, f"127.0.0.1:{port}")
         defaults: dict[str, Any] = {

@@ -1,4 +1,4 @@
-"""Local commit: an order's decision and the final entries of its saga log are committed atomically."""
+"""Tests that an order's confirmation or rejection commits atomically with the final entries of its saga log."""
 
 import math
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Tests of the read-through catalogue, which fetches locally missing products from the inventory service."""
+"""Tests that the order service's product catalogue fetches locally missing products from the inventory service."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -32,7 +32,7 @@ CALLS_MAX = 5
 
 
 class GatedInventoryServicer(InventoryServicer):
-    """The real inventory servicer, extended to count `ListProducts` calls and block them while `gate` is cleared."""
+    """Test inventory servicer that counts `ListProducts` calls and blocks them while `gate` is cleared."""
 
     def __init__(self, inventory: InventoryHarness) -> None:
         super().__init__(inventory.application, SystemClock())

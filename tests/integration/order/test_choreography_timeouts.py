@@ -1,4 +1,4 @@
-"""Choreography timeouts: a stalled checkout is aborted, and parked if its compensation also stalls."""
+"""Tests that a stalled choreographed checkout is aborted, and parked for an operator if its compensation stalls."""
 
 import asyncio
 import logging

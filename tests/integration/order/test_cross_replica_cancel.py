@@ -27,7 +27,7 @@ UNREACHABLE_ADDRESS = "127.0.0.1:1"
 
 @dataclass(frozen=True, slots=True)
 class OrderServiceReplica:
-    """A replica of the order service that serves no API and cannot reach its participants."""
+    """An in-process order service replica for tests, which serves no API and cannot reach the other services."""
 
     core: OrderCoreComponents
     listeners: OrderProgressListeners
@@ -38,7 +38,7 @@ class OrderServiceReplica:
         await self.core.place_batcher.submit(PlaceOrderRequest(command, f"key-{order_id}", b"", TRACEPARENT))
 
     async def cancel(self, order_id: str) -> None:
-        """Cancel an order while subscribed to it, as a waiting request does."""
+        """Cancel an order while subscribed to its updates, as an API request that waits for the outcome does."""
         with self.listeners.subscriptions.subscribe(order_id):
             await self.core.command_batcher.submit(
                 RequestOrderCancellation(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT)
@@ -47,7 +47,10 @@ class OrderServiceReplica:
 
 @asynccontextmanager
 async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[OrderServiceReplica]:
-    """Run a replica that exchanges notifications with its peers, or runs the projection if `notifies` is false."""
+    """Run an order service replica for a test, with its saga executor and notifications to other replicas.
+
+    If `notifies` is false, the replica updates the read model instead of exchanging notifications.
+    """
     async with AsyncExitStack() as stack:
         database, cluster_database = Database.open(url, 4, "test"), Database.open(url, 2, "test")
         stack.push_async_callback(database.close)
@@ -80,7 +83,7 @@ async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[Orde
 
 
 async def wait_for_compensation_code(orders: OrderHarness, order_id: str) -> str:
-    """Wait until the saga decides to compensate, and return the code of that decision.
+    """Wait until an order's saga decides to compensate, and return the reason code, such as "cancel-requested".
 
     The code matters because a saga that misses the cancel request also compensates, once its retries are exhausted.
     """

@@ -1,4 +1,4 @@
-"""Tests of the decision log, which commits an order's outcome before returning it to a participant."""
+"""Tests that the order service commits an order's outcome before it tells a participant to confirm or cancel."""
 
 import asyncio
 import re
@@ -167,7 +167,7 @@ async def test_without_the_decision_log_a_cancelled_order_can_be_confirmed(order
 
 @dataclass
 class RecordingParticipant:
-    """Fake for all remote participants that records each command and then runs the command's hook, if any."""
+    """Fake for inventory, payment and shipping that records each saga command, then runs the test's hook for it."""
 
     hooks: Mapping[str, Callable[[], Awaitable[None]]]
     calls: list[str] = field(default_factory=list)
@@ -181,7 +181,7 @@ class RecordingParticipant:
 
 @dataclass
 class BeforeCommandHookParticipant:
-    """Participant wrapper that runs a command's hook, if any, before it executes the command."""
+    """Test wrapper for a saga participant that runs the test's hook for a command, if any, before executing it."""
 
     participant: SagaParticipant
     hooks: Mapping[str, Callable[[], Awaitable[None]]]
@@ -196,7 +196,7 @@ class BeforeCommandHookParticipant:
 async def run_executor(
     orders: OrderHarness, **hooks: Callable[[], Awaitable[None]]
 ) -> AsyncIterator[RecordingParticipant]:
-    """Run the saga executor as the service does, with hooks that run before the named commands.
+    """Run the saga executor with fake participants, and call the test's `hooks` before the commands that they name.
 
     For example, the hook `do_book_shipment` runs before the command "do book-shipment".
     """
@@ -222,7 +222,7 @@ async def run_executor(
 
 
 async def wait_for_saga_outcome(orders: OrderHarness, order_id: str) -> str:
-    """Wait until the order's saga is finished or parked, and return its status and outcome."""
+    """Wait until an order's saga has ended or is parked for an operator, and return its status and outcome."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
             rows = await orders.rows("SELECT status, outcome FROM sagas WHERE saga_id = $1", order_id)

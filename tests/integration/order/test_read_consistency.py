@@ -1,4 +1,4 @@
-"""Read-your-writes consistency over REST and gRPC: a read is never older than the position that the client sends."""
+"""Tests of read-your-writes consistency: an order read is never older than the event position the client sends."""
 
 import asyncio
 import gc
@@ -40,7 +40,7 @@ def client(api: OrderApiHarness, request: pytest.FixtureRequest) -> OrderClient:
 
 
 async def wait_for_order_id(orders: OrderHarness) -> str:
-    """Wait until the only order exists and return its id."""
+    """Wait until the test's single order has been stored, and return its id."""
     await until(lambda: orders.rows("SELECT FROM event_streams"))
     ((order_id,),) = await orders.rows("SELECT stream_id FROM event_streams")
     return str(order_id)
@@ -93,7 +93,7 @@ async def test_client_reads_its_own_cancellation(orders: OrderHarness, client: O
 async def test_read_position_is_correct_when_another_replica_projects(
     replica: OrderHarness, orders: OrderHarness, client: OrderClient
 ) -> None:
-    """Check that a read reports the right position after another replica has advanced the projection."""
+    """Check that an order read reports the right event position after another replica has updated the read model."""
     order_id = (await client.place("key")).order_id
     await orders.confirm(order_id)
     await replica.projector.step()
@@ -242,7 +242,7 @@ async def test_batched_duplicates_each_get_their_own_order(orders: OrderHarness)
 
 
 async def test_as_of_time_skips_no_event_despite_clock_skew(orders: OrderHarness) -> None:
-    """Check that a read as of a time skips no event when a dispatch is timestamped before its confirmation."""
+    """Check that reading an order at a past time skips no event when its dispatch is dated before its confirmation."""
     await orders.place("ord_1", "tcc")
     await orders.execute(ConfirmOrder("ord_1", NOON + timedelta(minutes=5), TRACEPARENT))
     dispatched = events_pb2.ShipmentDispatched(order_id="ord_1", shipment_id="shp_1")

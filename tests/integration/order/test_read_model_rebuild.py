@@ -1,4 +1,4 @@
-"""Online rebuild of the order read model: reads continue during the rebuild, and the result matches the events."""
+"""Tests that the order read model stays readable during a rebuild, and that the result matches the events."""
 
 import asyncio
 import signal
@@ -44,7 +44,7 @@ def make_rebuild(url: str) -> ProjectionRebuilder:
 
 
 async def run_rebuild(orders: OrderHarness, key: str = "a run") -> RebuildProgress:
-    """Resume the rebuild until it is done, and return the final progress."""
+    """Run the rebuild of the order read model until it is done, and return the final progress."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
             progress = await make_rebuild(orders.url).resume(key)
@@ -53,7 +53,7 @@ async def run_rebuild(orders: OrderHarness, key: str = "a run") -> RebuildProgre
 
 
 async def place_orders(orders: OrderHarness, *names: str) -> None:
-    """Place orders, confirm every second one and cancel every third one."""
+    """Place one test order per name, confirm every second one and cancel every third one."""
     for number, name in enumerate(names):
         await orders.place(f"ord_{name}")
         if number % 2:
@@ -85,7 +85,10 @@ async def leftover_schemas(orders: OrderHarness) -> list[str]:
 
 
 async def test_rebuild_under_concurrent_writes_matches_the_events(orders: OrderHarness, replica: OrderHarness) -> None:
-    """During the rebuild, the read position never decreases and no existing order disappears."""
+    """Check that a read model rebuild under concurrent writes matches the events and does not disturb readers.
+
+    During the rebuild, the read position never decreases and no existing order disappears.
+    """
     old = {f"ord_a{number:02}" for number in range(30)}
     await place_orders(orders, *(order_id.removeprefix("ord_") for order_id in sorted(old)))
     await catch_up(orders)
@@ -119,7 +122,7 @@ async def test_rebuild_under_concurrent_writes_matches_the_events(orders: OrderH
 
 @asynccontextmanager
 async def long_running_read(orders: OrderHarness) -> AsyncIterator[None]:
-    """Keep a transaction that has read `order_view` open for the duration of the block."""
+    """Simulate a slow reader: hold a transaction open on the order read model's table for the duration of the block."""
     connection = await asyncpg.connect(orders.url)
     await connection.execute("BEGIN; SELECT FROM order_view")
     yield
@@ -249,9 +252,9 @@ async def test_long_read_delays_the_swap_but_no_other_reader(orders: OrderHarnes
 
 
 async def test_rebuild_never_moves_the_position_backwards(orders: OrderHarness) -> None:
-    """Check that a rebuilt read model is not swapped in while it is behind the old one's position.
+    """Check that a rebuilt read model does not replace the old one until it has applied at least as many events.
 
-    A client may already have seen that position.
+    A client may already have seen the old one's position.
     """
     await place_orders(orders, "a")
     await orders.rows("INSERT INTO projections VALUES ('order_view', 99)")
@@ -260,7 +263,7 @@ async def test_rebuild_never_moves_the_position_backwards(orders: OrderHarness) 
 
 
 async def test_rebuild_backfills_a_new_column(orders: OrderHarness) -> None:
-    """Check that a partial rebuild restarts and fills the new column after a migration adds one."""
+    """Check that an unfinished read model rebuild restarts and fills the new column after a migration adds one."""
     await place_orders(orders, "a", "b", "c")
     await catch_up(orders)
     async with long_running_read(orders):

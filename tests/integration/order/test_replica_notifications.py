@@ -21,7 +21,7 @@ LISTENERS_QUERY = """
 
 
 class PgNotifyRecorder(list[str]):
-    """List that records the order ids that replicas send on the PostgreSQL notification channel."""
+    """Test recorder: a list of the order ids that replicas send on the PostgreSQL notification channel."""
 
     async def wait_for(self, order_id: str, times: int) -> None:
         async def is_notified() -> bool:

@@ -1,4 +1,4 @@
-"""Data retention in the order service: which records of old, finished orders are purged and which remain."""
+"""Tests of data retention in the order service: which records of old, finished orders are purged and which stay."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def make_order_id(name: str, days_ago: float = HISTORY_RETENTION_DAYS + 1) -> st
 
 
 async def append_log(orders: OrderHarness, saga_id: str, *entries: Any) -> None:
-    """Write `Started` and these entries to the saga log."""
+    """Write a `Started` entry, followed by `entries`, to a saga's log in the database."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
     assert not await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppendRequest(saga_id, records)])
 
@@ -56,7 +56,7 @@ async def place_and_confirm(orders: OrderHarness, order_id: str, coordination: s
 
 
 async def backdate(orders: OrderHarness, days: float) -> None:
-    """Set the timestamps of all existing barrier, saga and choreography rows to `days` days ago."""
+    """Set the timestamps of all idempotency, saga and choreography rows to `days` days ago."""
     for table, column in (
         ("barrier", "created_at"),
         ("sagas", "updated_at"),
@@ -66,7 +66,7 @@ async def backdate(orders: OrderHarness, days: float) -> None:
 
 
 async def purge(orders: OrderHarness) -> int:
-    """Catch up the projection, run each purge task once, and return the total number purged."""
+    """Update the order read model, run each data retention task once, and return the total number of items purged."""
     while await orders.projector.step():
         pass
     jobs = build_purge_tasks(orders.database, OrderSettings(**SETTINGS), CLOCK)

@@ -1,4 +1,4 @@
-"""Tests of the order timeline over REST and gRPC, in every coordination mode.
+"""Tests of an order's timeline, its history merged from all services, over REST and gRPC in every checkout mode.
 
 The service's background tasks do not run here. The tests write the rows that a coordinator or consumer would write.
 """
@@ -68,7 +68,7 @@ class StubInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
 
 
 class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
-    """Payment stub whose audit trail reports an open authorisation. Calls block while `gate` is cleared."""
+    """Payment stub whose audit trail reports an open card authorisation. Calls block while `gate` is cleared."""
 
     def __init__(self) -> None:
         self.gate = asyncio.Event()
@@ -125,7 +125,7 @@ class TimelineHarness:
         return records[-1].at
 
     async def record_choreography_events(self, order_id: str, *events: str) -> None:
-        """Record these events in the order's choreography log. "Parked" parks the choreography instead."""
+        """Record events in an order's choreography log. "Parked" parks the checkout for an operator instead."""
         for event in events:
             async with self.database.transaction() as connection:
                 repository = PostgresChoreographyRepository(connection, 30.0)

@@ -1,4 +1,4 @@
-"""Shared harness for testing a participant on a real database, without its HTTP and gRPC servers."""
+"""Shared test harness for a saga participant (inventory, payment or shipping), without its HTTP and gRPC servers."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -31,7 +31,7 @@ D = TypeVar("D")
 
 
 def settings_for(settings_type: type[S], url: str, **overrides: Any) -> S:
-    """Build participant settings for a test. The ports are placeholders and are never bound."""
+    """Build test settings for inventory, payment or shipping. The ports are placeholders and are never bound."""
     defaults: dict[str, Any] = {
         "database_url": url,
         "http_port": 1,
@@ -43,7 +43,7 @@ def settings_for(settings_type: type[S], url: str, **overrides: Any) -> S:
 
 @asynccontextmanager
 async def open_resources(name: str, settings: S, clock: Clock | None = None) -> AsyncIterator[ParticipantResources[S]]:
-    """Open a participant's resources as its process does. On exit, roll back any prepared transactions."""
+    """Yield a saga participant's database pools and clock, and roll back leftover prepared transactions on exit."""
     clock = clock or SystemClock()
     database = Database.open(settings.database_url, settings.database_pool_size, "test")
     short_lock_database = Database.open_short_lock_pool(settings.database_url, "test")
@@ -61,7 +61,7 @@ async def open_resources(name: str, settings: S, clock: Clock | None = None) -> 
 
 
 class StubCoordinator:
-    """Coordinator stub that always returns the same outcome and records the requested transaction ids."""
+    """Stub saga coordinator that reports one fixed outcome for every transaction, and records the requested ids."""
 
     def __init__(self, outcome: TransactionOutcome) -> None:
         self.outcome = outcome
@@ -93,7 +93,7 @@ class ParticipantHarness:
         self.checkout_handler = checkout_handler
 
     async def resolve_holds(self, coordinator: StubCoordinator, min_age_seconds: float = 0.0) -> int:
-        """Poll once for overdue prepared transactions and expired holds, and return how many were resolved."""
+        """Confirm or cancel expired holds and prepared transactions as `coordinator` says; return the count."""
 
         async def list_overdue_prepared(limit: int) -> Sequence[str]:
             return await self.prepared.list_overdue(min_age_seconds, limit)
@@ -105,14 +105,14 @@ class ParticipantHarness:
         return sum([await resolver.poll() for resolver in resolvers])
 
     async def consume(self, *deliveries: DeliveredEvent) -> None:
-        """Apply events as the consumer does: in one transaction, followed by the after-commit callback."""
+        """Apply checkout events as a consumer does: in one transaction, then run the after-commit callback."""
         async with self.database.transaction() as connection:
             after_commit = await self.checkout_handler.apply(connection, deliveries)
         if after_commit is not None:
             after_commit()
 
     async def try_execute(self, command: Any) -> Any:
-        """Execute a command and return its result, or the error that it raised."""
+        """Execute a saga command in the service under test, and return its result or the `DockyardError` it raised."""
         try:
             return await self.dispatcher.execute(command)
         except DockyardError as error:
@@ -122,14 +122,14 @@ class ParticipantHarness:
         return await rows(self.url, query, *values)
 
     async def published_events(self) -> list[tuple[str, str, bytes]]:
-        """Return the type, subject and data of each checkout event in the outbox, oldest first."""
+        """Return the type, order id and data of each checkout event in the outbox, oldest first."""
         outbox_rows = await self.rows(
             "SELECT type, subject, data FROM outbox WHERE topic <> 'catalogue' ORDER BY sequence"
         )
         return [(type_.rpartition(".")[2], subject, data) for type_, subject, data in outbox_rows]
 
     async def wait_for_lock_waiter(self, unless_done: "asyncio.Task[Any] | None" = None) -> None:
-        """Wait until a connection is blocked on a lock, or until the task `unless_done` has finished."""
+        """Wait until a database connection is blocked on a lock, or until the task `unless_done` has finished."""
 
         async def has_lock_waiter() -> bool:
             is_done = unless_done is not None and unless_done.done()
@@ -138,12 +138,12 @@ class ParticipantHarness:
         await until(has_lock_waiter)
 
     async def wait_for_expired_hold(self) -> None:
-        """Wait until a hold has expired according to the database clock."""
+        """Wait until a hold (a TCC reservation) has expired according to the database clock."""
         await until(lambda: self.list_expired_holds(1))
 
 
 class BatchParticipantHarness(ParticipantHarness, Generic[C, D]):
-    """Harness for a participant that executes each batch of commands in one database transaction."""
+    """Test harness for a saga participant that executes each batch of commands in one database transaction."""
 
     handler: IdempotentBatchHandler[Any, C, D]
 
@@ -154,7 +154,7 @@ class BatchParticipantHarness(ParticipantHarness, Generic[C, D]):
         return codes(await self.execute(*commands))
 
     async def execute_overlapping(self, first: C, second: C) -> list[str]:
-        """Start the second command before the first commits, and return both result codes."""
+        """Start a second saga command before the first commits, and return "done" or the error code for each."""
         async with asyncio.TaskGroup() as group, self.handler.units.open() as unit:
             first_codes = codes(await self.handler.execute_in_unit(unit, [first]))
             waiting = group.create_task(self.execute_for_codes(second))

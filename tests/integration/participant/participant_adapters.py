@@ -43,12 +43,12 @@ class ActionEffectState(StrEnum):
 
 
 async def _no_follow_up() -> None:
-    """Do nothing. Most participants complete an event's action within the consumer's transaction."""
+    """Do nothing: the default for a service that has no work left after its consumer has handled an event."""
 
 
 @dataclass(frozen=True, slots=True)
 class ParticipantTestAdapter:
-    """A participant's harness, with builders for the commands and events that the shared tests need.
+    """Test adapter that lets shared tests drive inventory, payment or shipping with the same commands and events.
 
     Attributes:
         valid_command: Builds an action that succeeds.
@@ -84,7 +84,7 @@ class ParticipantTestAdapter:
         return await self.execute(self.completion_command(transaction_id, Operation.UNDO, mode))
 
     async def execute(self, command: Any) -> str:
-        """Execute a command and return "done", "nothing" for the empty result, or the error code."""
+        """Execute a saga command and return "done", "nothing" if it had nothing to change, or the error code."""
         result = await self.harness.try_execute(command)
         return "nothing" if result == self.empty_result else code(result)
 
@@ -92,12 +92,12 @@ class ParticipantTestAdapter:
         return self.states[await self.status(transaction_id)]
 
     async def consume(self, *events: Message) -> None:
-        """Consume the events as one batch, then run the follow-up work."""
+        """Consume checkout events as one batch, then run any remaining work, such as calls to the payment provider."""
         await self.harness.consume(*map(to_delivery, events))
         await self.run_follow_up()
 
     async def published_events(self) -> list[str]:
-        """Return the name and code of each checkout event in the outbox, oldest first."""
+        """Return the name and reason code, if any, of each checkout event in the outbox, oldest first."""
         events = [getattr(events_pb2, name).FromString(data) for name, _, data in await self.harness.published_events()]
         return [f"{event.DESCRIPTOR.name} {getattr(event, 'code', '')}".rstrip() for event in events]
 

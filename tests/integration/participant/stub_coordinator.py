@@ -1,4 +1,4 @@
-"""A stub gRPC coordinator for participants that run in their own processes."""
+"""A stub saga coordinator, served over gRPC, that the services under test ask for transaction outcomes."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -9,7 +9,7 @@ from tests.integration.edge.servers import serve_grpc
 
 
 class StubCoordinatorServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
-    """Coordinator that confirms ids starting with "yes", cancels all others, and reports all as finished."""
+    """Stub saga coordinator that confirms ids starting with "yes", cancels others, and reports all as finished."""
 
     async def Resolve(self, request: coordination_pb2.ResolveRequest, context: Any) -> coordination_pb2.ResolveResponse:
         outcomes = [

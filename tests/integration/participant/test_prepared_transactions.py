@@ -1,4 +1,4 @@
-"""Prepared transactions on a real PostgreSQL server: prepare, commit, rollback, lock waits and overdue votes."""
+"""Tests of two-phase commit on a real PostgreSQL: prepare, commit, rollback, lock waits and overdue transactions."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -113,7 +113,7 @@ async def test_overdue_prepared_transactions_are_listed(database: Database, prep
 
 @pytest_asyncio.fixture
 async def database_without_2pc(server_directory: Path) -> AsyncIterator[Database]:
-    """Start a server with prepared transactions disabled, which is PostgreSQL's default."""
+    """Provide a database on a separate PostgreSQL server that has prepared transactions disabled."""
     with private_postgres(server_directory, "no-2pc", max_prepared_transactions="0") as url:
         database = Database.open(url, 1, "test")
         yield database
@@ -144,7 +144,7 @@ async def test_orm_writes_are_prepared_with_the_transaction(
 
 
 class PrepareManagerHarness:
-    """Test harness for a `TwoPhasePrepareManager` whose commands each lock the row named by their first character."""
+    """Test harness for the prepare phase of two-phase commit, where a command such as "a1" locks the row "a"."""
 
     def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         self.clock = ManualClock()

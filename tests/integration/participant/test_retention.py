@@ -1,4 +1,4 @@
-"""Data retention in participants: purging old barrier records must not let a duplicate take effect again."""
+"""Tests that purging a saga participant's old idempotency records does not let a duplicate take effect again."""
 
 import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence
@@ -29,7 +29,7 @@ every_mode = pytest.mark.parametrize("mode", ExecutionMode)
 
 
 class StubFinishedOrderLookup:
-    """Coordinator stub that reports every transaction as finished except those in `open_ids`."""
+    """Stub saga coordinator that reports every transaction as finished except those in `open_ids`."""
 
     def __init__(self, *open_ids: str) -> None:
         self.open = open_ids
@@ -42,7 +42,7 @@ class StubFinishedOrderLookup:
 async def participant(
     request: pytest.FixtureRequest, make_database: DatabaseFactory
 ) -> AsyncIterator[ParticipantTestAdapter]:
-    """Open each participant in turn, and check its stock, ledger or capacity totals after the test."""
+    """Provide inventory, payment and shipping in turn, and check their stock, ledger or capacity afterwards."""
     async with request.param(make_database) as opened:
         yield opened
 
@@ -53,7 +53,7 @@ def order_id(name: str, days_ago: float = RETENTION_DAYS + 1) -> str:
 
 
 async def age_barrier_rows(participant: ParticipantTestAdapter, days: float = RETENTION_DAYS + 1) -> None:
-    """Make all existing barrier rows `days` days older."""
+    """Make all of a service's idempotency records (the `barrier` table) `days` days older."""
     await participant.harness.rows("UPDATE barrier SET created_at = created_at - $1 * interval '1 day'", days)
 
 
@@ -133,7 +133,7 @@ async def test_unfinished_transaction_keeps_its_results_beyond_retention(partici
 async def test_action_after_the_purge_is_rejected_as_expired(
     participant: ParticipantTestAdapter, mode: ExecutionMode
 ) -> None:
-    """Check that a purged transaction's action is rejected, whether it is a duplicate, compensated or new."""
+    """Check that a saga step older than the purged idempotency records is rejected, whether repeated, undone or new."""
     never, done, undone = (order_id(name) for name in ("a-never", "b-done", "c-undone"))
     await participant.do(transaction_id=done)
     await participant.undo(transaction_id=undone)
@@ -152,7 +152,7 @@ async def test_action_after_the_purge_is_rejected_as_expired(
 
 
 async def test_effect_can_be_compensated_once_after_the_purge(participant: ParticipantTestAdapter) -> None:
-    """Check that an effect can be compensated exactly once after its barrier records are purged.
+    """Check that a saga step can be compensated exactly once after its idempotency records are purged.
 
     An order can be cancelled until it is dispatched, which may be after the retention period.
     """
@@ -176,7 +176,7 @@ async def test_effect_can_be_compensated_once_after_the_purge(participant: Parti
 
 
 async def test_duplicate_event_after_the_purge_publishes_nothing(participant: ParticipantTestAdapter) -> None:
-    """Check that a duplicate event publishes nothing after its barrier records are purged.
+    """Check that a service publishes nothing for a duplicate event after the order's idempotency records are purged.
 
     A rejection event would make the upstream service compensate a confirmed order.
     """
@@ -194,7 +194,7 @@ async def test_duplicate_event_after_the_purge_publishes_nothing(participant: Pa
 
 
 async def test_duplicate_event_after_a_late_compensation_publishes_nothing(participant: ParticipantTestAdapter) -> None:
-    """Check that a duplicate event publishes nothing after a purge that is followed by a compensation.
+    """Check that a duplicate event publishes nothing after its order's records were purged and its step compensated.
 
     The compensation may have been rejected, as it is for a dispatched parcel, so the order may still be valid.
     """
@@ -211,7 +211,7 @@ async def test_duplicate_event_after_a_late_compensation_publishes_nothing(parti
 async def test_duplicate_compensation_event_after_the_purge_compensates_once(
     participant: ParticipantTestAdapter,
 ) -> None:
-    """Check that a duplicate compensation event has no second effect after its barrier records are purged.
+    """Check that a duplicate compensation event has no second effect after its idempotency records are purged.
 
     The `participant` fixture checks the stock, ledger and capacity totals afterwards.
     """
@@ -284,7 +284,7 @@ async def test_audit_trail_reports_a_purged_transaction(participant: Participant
 
 @pytest_asyncio.fixture
 async def large_backlog(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
-    """Open the inventory participant with two and a half purge batches of old barrier records."""
+    """Provide the inventory service with enough expired idempotency records for two and a half purge batches."""
     async with PARTICIPANT_ADAPTERS[0](make_database) as opened:
         await opened.harness.rows(
             "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by)"
@@ -331,7 +331,7 @@ async def test_idempotency_keys_have_their_own_retention_period(large_backlog: P
 
 
 async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(participant: ParticipantTestAdapter) -> None:
-    """Check that an effect created under an old idempotency key can still be compensated after the key purge.
+    """Check that a deduction, charge or booking can still be compensated after old idempotency keys are purged.
 
     A request without a transaction id uses its idempotency key as the transaction id.
     """

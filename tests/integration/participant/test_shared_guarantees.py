@@ -1,4 +1,4 @@
-"""Tests that every participant applies an action or compensation at most once, in every execution mode."""
+"""Tests that inventory, payment and shipping apply a saga step or its compensation at most once, in every mode."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -30,7 +30,7 @@ two_step_modes = pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 async def participant(
     request: pytest.FixtureRequest, make_database: DatabaseFactory
 ) -> AsyncIterator[ParticipantTestAdapter]:
-    """Open each participant in turn, and check its stock, ledger or capacity totals after the test."""
+    """Provide inventory, payment and shipping in turn, and check their stock, ledger or capacity afterwards."""
     async with request.param(make_database) as opened:
         yield opened
 

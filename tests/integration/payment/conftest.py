@@ -29,7 +29,7 @@ async def payments(make_database: DatabaseFactory, provider: FakePaymentProvider
 
 @pytest_asyncio.fixture
 async def psp(make_database: DatabaseFactory) -> AsyncIterator[httpx.AsyncClient]:
-    """Serve the real psp service and yield an HTTP client for it."""
+    """Provide an HTTP client for a running instance of the simulated payment provider (the psp service)."""
     async with serve_psp(await make_database("psp", PSP_MIGRATIONS), SLOW_CARD_DELAY_SECONDS) as client:
         yield client
 
@@ -44,7 +44,7 @@ async def payment(make_database: DatabaseFactory, psp: httpx.AsyncClient) -> Asy
 async def short_timeout_payment(
     make_database: DatabaseFactory, psp: httpx.AsyncClient
 ) -> AsyncIterator[PaymentApiClients]:
-    """Serve the payment service with a timeout so short that a slow card returns `request-in-progress`."""
+    """Provide clients for a payment service whose timeout is so short that a slow card gets `request-in-progress`."""
     database = await make_database("payment", MIGRATIONS)
     async with serve_payment(
         database, str(psp.base_url), batch_response_timeout_seconds=SHORT_RESPONSE_TIMEOUT_SECONDS

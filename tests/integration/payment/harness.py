@@ -1,4 +1,4 @@
-"""Harness for the payment service's application layer, with a real database and a fake payment provider."""
+"""Test harness for the payment service's application layer, with a real database and a fake payment provider."""
 
 import asyncio
 import math
@@ -42,7 +42,7 @@ DECLINED = ChargeDecline("card-declined", "the issuer declined the card")
 
 
 class InstantSleepClock(ManualClock):
-    """Clock that advances by the requested duration on `sleep` instead of waiting."""
+    """Fake clock that advances by the requested duration on `sleep` instead of waiting."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
@@ -51,7 +51,7 @@ class InstantSleepClock(ManualClock):
 
 @dataclass(slots=True)
 class FakePaymentProvider:
-    """In-memory payment provider with injectable failures.
+    """Fake in-memory payment provider in which tests can inject failures and delays.
 
     Attributes:
         errors_before: Errors to raise, one per call, before the call takes effect.
@@ -177,7 +177,7 @@ class PaymentHarness(ParticipantHarness):
         await self.flow.recover_once(self.queries, 0.0)
 
     async def process_pending(self) -> None:
-        """Resume the payments that consumed events have queued, as the worker pool does."""
+        """Send the payments queued by consumed checkout events to the payment provider, as the worker pool does."""
         while self.pending:
             await self.flow.resume(self.pending.pop(0).payment)
 
@@ -202,7 +202,7 @@ class PaymentHarness(ParticipantHarness):
 async def open_payment(
     url: str, provider: PaymentProvider, clock: ManualClock | None = None
 ) -> AsyncIterator[PaymentHarness]:
-    """Yield a payment harness on the given database and provider, wired as in production."""
+    """Yield a test harness for the payment service that uses the database at `url` and calls `provider`."""
     settings = settings_for(PaymentSettings, url, psp_url="http://127.0.0.1:1", card_private_keys=PRIVATE_KEY)
     async with open_resources("payment", settings, clock or InstantSleepClock()) as resources:
         yield PaymentHarness(resources, provider)

@@ -1,4 +1,4 @@
-"""Tests of the payment service's REST and gRPC APIs, against the real psp service."""
+"""Tests of the payment service's REST and gRPC APIs, against the running payment provider simulator."""
 
 from typing import Any
 
@@ -265,7 +265,7 @@ def build_command(
 
 
 async def execute_batch(payment: PaymentApiClients, *commands: payment_pb2.Command) -> list[str]:
-    """Call `ExecuteBatch` and return a short summary of each result, such as "charged"."""
+    """Send commands to payment's `ExecuteBatch` RPC, and summarise each result, such as "charged"."""
     request = payment_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)

@@ -69,14 +69,14 @@ RESERVE, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECU
 
 @dataclass(slots=True)
 class CrashableServiceProcess:
-    """A service that runs in its own process and can be started with a failpoint."""
+    """Test wrapper for a service process that can be started with a failpoint, a named place at which it crashes."""
 
     process: ForkedService
     url: str
 
     @contextmanager
     def running(self, **settings: str) -> Iterator[ForkedService]:
-        """Start the process with the given extra settings, and kill it when the block exits."""
+        """Start the service's process with extra settings, such as a failpoint, and kill it when the block exits."""
         self.process.start(**settings)
         try:
             yield self.process
@@ -86,7 +86,7 @@ class CrashableServiceProcess:
 
 @dataclass(slots=True)
 class PaymentCrashHarness:
-    """Crash test harness that runs payment and psp as separate processes and reads both databases."""
+    """Crash test harness that runs payment and the simulated provider as processes, and reads both databases."""
 
     payment: CrashableServiceProcess
     grpc_address: str
@@ -94,7 +94,7 @@ class PaymentCrashHarness:
     psp_database: str
 
     async def charge(self, *transaction_ids: str) -> list[int]:
-        """Charge the transactions concurrently and return the HTTP statuses, with 0 for no response."""
+        """Send concurrent charge requests, one per transaction, and return the HTTP statuses (0 for none)."""
         return await self._post("/v1/payments", [CHARGE_BODY | {"transaction_id": item} for item in transaction_ids])
 
     async def refund(self, *transaction_ids: str) -> list[int]:
@@ -114,7 +114,7 @@ class PaymentCrashHarness:
         *transaction_ids: str,
         mode: participant_pb2.ExecutionMode.ValueType = RESERVE,
     ) -> list[str]:
-        """Send one command per transaction and return a summary of each result, or [] if the call fails."""
+        """Send payment one gRPC batch with a command per transaction, and return result summaries, or [] on failure."""
         commands = [_build_command(operation, item, mode) for item in transaction_ids]
         async with create_channel(self.grpc_address) as grpc_channel:
             execute = payment_pb2_grpc.PaymentServiceStub(grpc_channel).ExecuteBatch
@@ -129,7 +129,7 @@ class PaymentCrashHarness:
         ]
 
     async def open_authorisations(self) -> list[tuple[str, int]]:
-        """Return the provider's authorisations that are neither captured nor voided."""
+        """Return the payment provider's card authorisations that are neither captured nor voided."""
         return await rows(self.psp_database, SELECT_AUTHORISED)
 
     async def statuses(self) -> dict[str, str]:
@@ -140,7 +140,10 @@ class PaymentCrashHarness:
         return len(await rows(self.payment_database, SELECT_UNFINISHED))
 
     async def charged_totals(self) -> dict[str, tuple[int, int]]:
-        """Return each transaction's net charge as (amount at the provider, amount in the ledger)."""
+        """Return each transaction's net charge as (amount at the payment provider, amount in the ledger).
+
+        Also assert that the ledger balances, and that no charge is duplicated or lacks a payment.
+        """
         unbalanced = await rows(self.payment_database, SELECT_UNBALANCED)
         assert unbalanced == []
         names = dict(await rows(self.payment_database, "SELECT payment_id, transaction_id FROM payments"))

@@ -1,4 +1,4 @@
-"""Tests of the payment service under TCC, two-phase commit and choreography, against the real psp service."""
+"""Tests of the payment service under TCC, two-phase commit and choreography, against the provider simulator."""
 
 import asyncio
 
@@ -198,7 +198,10 @@ async def test_the_trail_of_a_rejection(payment: PaymentApiClients) -> None:
 
 
 async def get_active_effects(payment: PaymentApiClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:
-    """Return (description, is final) for each uncompensated action, after checking that REST and gRPC agree."""
+    """Return (description, is final) for each of a transaction's card charges or authorisations not yet undone.
+
+    Also assert that the REST and gRPC audit trails agree.
+    """
     rest_body = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["active_effects"]
     grpc_trail = (
         await call_unary(

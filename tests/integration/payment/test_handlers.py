@@ -1,4 +1,4 @@
-"""Tests of the payment service's begin and settle transactions, on a real database.
+"""Tests of the payment service's database transactions before (begin) and after (settle) a payment provider call.
 
 Each command is claimed once and settled once, and a failing command does not affect the rest of its batch.
 """
@@ -61,7 +61,7 @@ async def run_settle(payments: PaymentHarness, *commands: SettleCommand) -> list
 def summarise_outcomes(
     outcomes: Sequence[PaymentCommandResult | NeedsProviderCallOutcome | DockyardError],
 ) -> list[str]:
-    """Return a short label for each handler outcome, such as "done" or an error code."""
+    """Return a short label for each payment command's outcome, such as "done", "pending charging" or an error code."""
     return [_summarise_outcome(outcome) for outcome in outcomes]
 
 

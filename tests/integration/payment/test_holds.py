@@ -1,4 +1,4 @@
-"""Tests of payment holds (TCC): do authorises the card, confirm captures and undo voids."""
+"""Tests of card holds in try-confirm-cancel (TCC): try authorises the card, confirm captures and cancel voids."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -21,7 +21,7 @@ LOST_RESPONSE = [InDoubtError("lost")]
 
 
 async def charged_totals(payments: PaymentHarness, provider: FakePaymentProvider) -> tuple[int, int]:
-    """Return (the customer's ledger balance, the provider's net number of charges); check the ledger balances."""
+    """Assert that the ledger sums to zero, and return the customer's balance and the provider's net charge count."""
     ledger = await payments.ledger()
     assert sum(ledger.values()) == 0
     return ledger.get("customer:ada", 0), sum(provider.net_charges.values())

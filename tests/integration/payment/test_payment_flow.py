@@ -36,7 +36,7 @@ RECOVERY_MIN_AGE_SECONDS = 10.0
 
 
 async def charged_totals(payments: PaymentHarness, provider: FakePaymentProvider) -> tuple[int, int]:
-    """Return (the customer's ledger balance, the provider's net number of charges); check the ledger balances."""
+    """Assert that the ledger sums to zero, and return the customer's balance and the provider's net charge count."""
     ledger = await payments.ledger()
     assert sum(ledger.values()) == 0
     return ledger.get("customer:ada", 0), sum(provider.net_charges.values())
@@ -50,7 +50,7 @@ async def outcome_code(task: asyncio.Task[PaymentCommandResult]) -> str:
 
 
 async def describe_outcome(operation: Coroutine[None, None, PaymentCommandResult]) -> str:
-    """Await a payment operation and return "done", "nothing", or the class name and code of its error."""
+    """Await a payment operation and return "done", "nothing" if it had no effect, or its error's class and code."""
     try:
         return "done" if (await operation).payment_id else "nothing"
     except DockyardError as error:
@@ -198,7 +198,7 @@ async def test_retry_after_lost_response_refunds_once(payments: PaymentHarness, 
 async def test_charge_is_an_active_effect_until_the_refund_settles(
     payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    """Check that the audit trail lists a charge as an active effect until its refund has settled.
+    """Check that the payment audit trail lists a charge as still in effect until its refund has completed.
 
     The evidence for an admin action is checked against the active effects.
     """
@@ -273,7 +273,7 @@ async def test_rejected_refund_is_retried_with_backoff(payments: PaymentHarness,
 
 
 async def begin_charge(payments: PaymentHarness, transaction_id: str, card: str = "tok_ok") -> None:
-    """Store a payment without settling it, like a process that crashes before the provider responds."""
+    """Store a payment in the "charging" state without calling the provider, as a process that then crashes would."""
     await payments.handlers.begin([build_charge_command(payments.build_payment(transaction_id, card))])
 
 
@@ -316,7 +316,7 @@ async def test_failing_payment_does_not_block_recovery_of_others(
 
 
 class FailOnePaymentProvider:
-    """Payment provider wrapper that simulates a bug by raising an unexpected exception for one payment."""
+    """Test wrapper for a payment provider that simulates a bug by raising an unexpected exception for one payment."""
 
     def __init__(self, provider: FakePaymentProvider, payment_id: str) -> None:
         self._provider = provider

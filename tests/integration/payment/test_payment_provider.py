@@ -152,7 +152,7 @@ async def test_early_void_blocks_a_later_authorisation(provider: PaymentProvider
 
 
 def find_flaky_transaction(first: SimulatedBehaviour) -> str:
-    """Return a transaction id for which the first attempt to charge `tok_flaky` has the given behaviour."""
+    """Return a transaction id whose first charge of the flaky test card fails in the way that `first` names."""
     names = (f"t{number}" for number in range(99))
     return next(name for name in names if choose_behaviour("tok_flaky", derive_payment_id(name, "charge"), 0) is first)
 
@@ -233,7 +233,7 @@ async def test_malformed_card_is_declined(psp: httpx.AsyncClient, card: str) -> 
 async def serve_stub(
     responder: RawHttpResponseWriter, request_headers: list[bytes] | None = None
 ) -> AsyncIterator[str]:
-    """Serve HTTP with a stub that reads a request and passes the connection to `responder`; yield its URL.
+    """Run a stub payment provider whose raw HTTP responses are written by `responder`, and yield its URL.
 
     The raw headers of each request are appended to `request_headers`.
     """

@@ -1,4 +1,4 @@
-"""Harness that serves psp, the simulated payment provider, on a real database and a real socket."""
+"""Test harness that serves psp, the simulated payment provider, on a real database and a real socket."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,7 +16,7 @@ MIGRATIONS = Path(services.psp.__path__[0]) / "migrations"
 
 @asynccontextmanager
 async def serve_psp(database_url: str, slow_delay_seconds: float = 0.0) -> AsyncIterator[httpx.AsyncClient]:
-    """Run the psp service and yield an HTTP client for it. The database outlives the service."""
+    """Run the simulated payment provider and yield an HTTP client for it. Its data remains after it stops."""
     settings = PspSettings(
         database_url=database_url, http_port=1, admin_http_port=1, slow_card_delay_seconds=slow_delay_seconds
     )

@@ -45,7 +45,7 @@ async def capture_or_void(psp: httpx.AsyncClient, charge_id: str, action: str) -
 
 
 async def reverse(psp: httpx.AsyncClient, key: str, amount: int = 4900) -> httpx.Response:
-    """Void the authorisation with the given idempotency key, even if it has not arrived yet."""
+    """Void a card authorisation by its idempotency key, even if the provider has not received it yet."""
     body = {"key": key, "amount_minor": amount, "currency": "EUR", "reference": key}
     return await psp.post("/v1/voids", json=body)
 
@@ -60,7 +60,7 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
 
 
 def find_flaky_key(first: SimulatedBehaviour) -> str:
-    """Return an idempotency key for which the first attempt to charge `tok_flaky` has the given behaviour."""
+    """Return an idempotency key whose first charge of the flaky test card fails in the way that `first` names."""
     return next(key for number in range(99) if choose_behaviour("tok_flaky", key := f"pay_{number}", 0) is first)
 
 

@@ -1,4 +1,4 @@
-"""Tests of the simulated payment provider's repository with a batch that contains a duplicate request."""
+"""Test that the simulated provider reports a refund batch as in doubt if a read fails after the write."""
 
 from contextlib import AbstractAsyncContextManager
 

@@ -93,7 +93,7 @@ def client_errors() -> list[BaseException]:
 
 
 class BackgroundTaskErrorInjector:
-    """A wrapper that throws a series of errors into a background task at its await points.
+    """Test wrapper that throws a series of errors into a background task at its await points.
 
     Each error is thrown either immediately or after a short wait. `survived` is set when the task is still running
     after the last error.
@@ -128,7 +128,7 @@ class BackgroundTaskErrorInjector:
                 step = partial(steps.throw, cancelled)
 
     def _wait_briefly(self, awaited: "asyncio.Future[Any] | None") -> Generator[Any, Any, None]:
-        """Wait for the task's future, but only briefly while there are errors left to inject."""
+        """Wait for the future that the wrapped task awaits, but only briefly while errors remain to inject."""
         if awaited is None:
             yield
             return

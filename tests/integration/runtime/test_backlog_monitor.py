@@ -1,4 +1,4 @@
-"""Tests that each service reports the size and age of its backlog in the same metrics."""
+"""Tests that each service reports the count and age of its unfinished work, such as sagas and holds, as metrics."""
 
 from typing import Any
 

@@ -36,14 +36,14 @@ async def open_database(url: str, pool_size: int = 1) -> AsyncIterator[Database]
 
 
 async def backend_pids(database: Database, count: int = 1) -> set[int]:
-    """Use this many connections at once, and return their server processes."""
+    """Take `count` connections from the pool at once, and return the ids of their PostgreSQL server processes."""
     async with AsyncExitStack() as stack:
         connections = [await stack.enter_async_context(database.read()) for _ in range(count)]
         return {await connection.scalar(BACKEND) for connection in connections}
 
 
 async def set_default(url: str, setting: str) -> None:
-    """Change a default for new connections to this database."""
+    """Change a PostgreSQL setting's default for new connections to the database at `url`."""
     connection = await asyncpg.connect(url)
     await connection.execute("SET default_transaction_read_only = off")
     await connection.execute(f'ALTER DATABASE "{urlsplit(url).path[1:]}" SET {setting}')
@@ -173,7 +173,10 @@ async def test_an_unusable_url_stops_start_up_with_the_reason(
 
 @contextmanager
 def pgbouncer(url: str, mode: str, directory: Path) -> Iterator[str]:
-    """Run PgBouncer with its default settings in front of the server, and yield the URL that leads through it."""
+    """Run PgBouncer in pool mode `mode` in front of PostgreSQL, and yield a database URL that goes through it.
+
+    The test is skipped if PgBouncer is not installed.
+    """
     program = shutil.which("pgbouncer")
     if program is None:
         pytest.skip("PgBouncer is not installed")

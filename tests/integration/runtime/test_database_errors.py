@@ -41,7 +41,7 @@ TERMINATE_BACKEND_AT_COMMIT = (
 
 @pytest_asyncio.fixture
 async def database(make_database: DatabaseFactory) -> AsyncIterator[Database]:
-    """Yield a database with a pool of one connection, so that a broken connection would affect the next use."""
+    """Provide a database with a pool of one connection, so that a broken connection would affect the next use."""
     database = Database.open(await make_database("lamps"), 1, "test")
     await execute_all(database, "CREATE TABLE lamps (lit integer)")
     yield database
@@ -279,7 +279,7 @@ async def test_listener_detects_an_unresponsive_server(
 
 
 async def listen(database: Database, notified: asyncio.Event) -> None:
-    """Listen for notifications until the database is detected as unavailable."""
+    """Listen for PostgreSQL notifications, setting `notified` on each, until the expected `UnavailableError` occurs."""
     with pytest.raises(UnavailableError):
         async with database.read() as connection:
             await connection.listen("lamps", lambda _: notified.set())

@@ -44,7 +44,7 @@ PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
 
 
 class MtlsServiceProcess:
-    """A minimal mTLS service in a subprocess. It uses the order service's certificate; clients use the CLI's."""
+    """Test harness that runs a minimal mTLS service in a subprocess, with generated server and client certificates."""
 
     def __init__(self, directory: Path) -> None:
         self.secrets, self.client = SecretsDirectory(directory), directory / "tools/tls"
@@ -78,7 +78,7 @@ class MtlsServiceProcess:
         self.secrets.issue_certificates()
 
     def can_fetch_metrics(self, certificates: CertificateStore | None) -> bool:
-        """Return whether a client with these certificates, or with none, can read `/metrics` on the admin port."""
+        """Return whether a client with `certificates`, or none, can read `/metrics` on the mTLS admin port."""
         verify = certificates.for_http_client() if certificates else False
         url = f"https://{HOST}:{self.ports['admin_http_port']}/metrics"
         return succeeds(lambda: httpx.get(url, trust_env=False, verify=verify))

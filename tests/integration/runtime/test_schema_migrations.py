@@ -25,7 +25,10 @@ def upgrade():
 
 
 def write_migrations(directory: Path, revisions: int, rule: str = "") -> Path:
-    """Write a migrations directory with this many revisions. `rule` is an extra line for the newest one."""
+    """Write an Alembic migrations directory with `revisions` test migrations, and return its path.
+
+    `rule` is an extra line for the newest migration, such as its `oldest_code` declaration.
+    """
     (directory / "versions").mkdir(parents=True)
     for number in range(1, revisions + 1):
         text = SCRIPT.format(

@@ -58,7 +58,10 @@ def environ(port: int, **overrides: str) -> dict[str, str]:
 
 
 def run_failing_service(error: str, *, before: str = "true") -> "subprocess.CompletedProcess[str]":
-    """Run a service whose background task raises `error`. `before` is a shell command that runs first."""
+    """Run a minimal service whose background task raises `error`, and return the finished process.
+
+    `before` is a shell command that runs first, for example to set resource limits.
+    """
     return run_service(f"raise {error}", before)
 
 

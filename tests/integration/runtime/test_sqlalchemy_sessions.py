@@ -1,4 +1,4 @@
-"""Tests that SQLAlchemy sessions work in the same transaction as the libraries' fixed statements."""
+"""Tests that SQLAlchemy ORM sessions share a transaction with the plain SQL statements on the same connection."""
 
 from collections.abc import AsyncIterator
 from contextlib import suppress

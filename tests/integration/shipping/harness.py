@@ -54,7 +54,7 @@ class ShippingHarness(BatchParticipantHarness[ParticipantCommand[ShippingAction]
         return str(rows[0][0]) if rows else "none"
 
     async def confirm_orders(self, *transaction_ids: str) -> None:
-        """Deliver an `OrderConfirmed` event to the shipping service for each of the given orders."""
+        """Deliver an `OrderConfirmed` event to shipping for each order id, which allows its dispatch."""
         events = [
             DeliveredEvent("evt", "orders", ORDER_CONFIRMED, "test", transaction_id, "", "", b"", "stream", 1)
             for transaction_id in transaction_ids
@@ -65,7 +65,7 @@ class ShippingHarness(BatchParticipantHarness[ParticipantCommand[ShippingAction]
 
 @asynccontextmanager
 async def open_shipping(url: str) -> AsyncIterator[ShippingHarness]:
-    """Yield a shipping harness that is seeded with one carrier serving one zone."""
+    """Yield a test harness for the shipping service's handlers, with one carrier that serves one zone."""
     settings = settings_for(ShippingSettings, url, booking_window_days=BOOKING_WINDOW_DAYS)
     async with open_resources("shipping", settings) as resources:
         shipping = ShippingHarness(resources)

@@ -1,4 +1,4 @@
-"""Tests of the shipping service's batch API in every execution mode, and of its audit trail."""
+"""Tests of shipping's batch gRPC API with immediate, held and prepared bookings, and of its audit trail."""
 
 from collections.abc import AsyncIterator
 from functools import partial
@@ -66,7 +66,7 @@ def build_command(
 
 
 async def execute_batch(shipping: ShippingApiClients, *commands: shipping_pb2.Command) -> list[str]:
-    """Call `ExecuteBatch` and return a short summary of each result, such as "booked <shipment id>"."""
+    """Send commands to shipping's `ExecuteBatch` RPC, and summarise each result, such as "booked <shipment id>"."""
     request = shipping_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)
@@ -238,7 +238,7 @@ async def test_trail_requires_a_valid_transaction_id(shipping: ShippingApiClient
 
 
 async def try_booking(shipping: ShippingApiClients, booking: shipping_pb2.Command) -> list[str]:
-    """Attempt a booking and return its summary in a list, or [] if a prepared booking has locked the day."""
+    """Try to book a shipment, and return a one-item result list, or [] if a two-phase commit has locked the day."""
     (summary,) = await execute_batch(shipping, booking)
     assert summary in {f"booked {derive_shipment_id(booking.context.transaction_id)}", "fault database-busy"}
     return [summary] if summary.startswith("booked") else []

@@ -28,7 +28,7 @@ def without_otel_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def export(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SpanExportRunner]:
-    """Yield a function that sets environment variables, exports one span and returns the collected requests."""
+    """Provide a function that sets `OTEL_*` variables, exports one span and returns the OTLP requests received."""
     requests = SpanStore(tmp_path)
 
     def run(**variables: str) -> list[ExportTraceServiceRequest]:

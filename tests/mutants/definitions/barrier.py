@@ -1,4 +1,4 @@
-"""Mutants of the participant barrier."""
+"""Deliberate bugs in the idempotency check for commands (the barrier), for mutation testing."""
 
 from tests.mutants.mutant import Mutant
 

@@ -1,4 +1,4 @@
-"""Mutants of the services' domain rules."""
+"""Deliberate bugs in the services' domain rules, for mutation testing."""
 
 from tests.mutants.mutant import Mutant
 

@@ -1,4 +1,4 @@
-"""Mutants of the circuit breaker, retries, the HTTP connection pool and admission control."""
+"""Deliberate bugs in the circuit breaker, retries, HTTP pool and admission control, for mutation testing."""
 
 from tests.mutants.mutant import Mutant
 

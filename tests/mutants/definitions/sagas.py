@@ -1,4 +1,4 @@
-"""Mutants of the saga state machine."""
+"""Deliberate bugs in the saga state machine, for mutation testing."""
 
 from tests.mutants.mutant import Mutant
 

@@ -1,4 +1,4 @@
-"""Tests that inject each kind of violation into clean records and check that the audit rules report it."""
+"""Tests that the consistency audit reports each kind of violation that is injected into clean records."""
 
 import re
 from collections.abc import Callable
@@ -87,7 +87,7 @@ def test_clean_records_have_no_violation() -> None:
 
 
 def change_first(field: str, **changes: object) -> AuditRecordsMutation:
-    """Return a mutation that changes the first row of the given audit record collection."""
+    """Return a function that alters audit test data by applying `changes` to the first row of `field`."""
 
     def mutate(records: AuditRecords) -> AuditRecords:
         head, *rest = getattr(records, field)
@@ -105,7 +105,7 @@ def remove_first(field: str) -> AuditRecordsMutation:
 
 
 def change_row(field: str, index: int, **changes: object) -> AuditRecordsMutation:
-    """Return a mutation that changes the row at `index` of the given audit record collection."""
+    """Return a function that alters audit test data by applying `changes` to the row at `index` of `field`."""
 
     def mutate(records: AuditRecords) -> AuditRecords:
         rows = list(getattr(records, field))
@@ -134,7 +134,7 @@ def compose(*mutations: AuditRecordsMutation) -> AuditRecordsMutation:
 
 
 def make_naive(*mutations: AuditRecordsMutation) -> AuditRecordsMutation:
-    """Return a mutation that turns `ord_3` into an abandoned naive order and then applies `mutations`."""
+    """Return a function that makes the test order `ord_3` uncoordinated and abandoned, then applies `mutations`."""
     return compose(change_row("orders", 2, coordination="naive"), remove_row("sagas", 2), *mutations)
 
 

@@ -1,4 +1,4 @@
-"""Tests for which work the audit waits for, and for how it confirms violations with repeated scans."""
+"""Tests that the consistency audit waits for in-flight work and reports only violations seen in two scans."""
 
 from collections.abc import AsyncGenerator
 from dataclasses import replace
@@ -94,7 +94,10 @@ def build_unbalanced_records(entry_id: str) -> AuditRecords:
 
 
 async def audit_scans(*scans: AuditRecords) -> list[str]:
-    """Run an audit that must consume exactly these scans, and return the first id of each reported violation."""
+    """Run an audit that reads `scans` as successive database snapshots, and return each violation's first id.
+
+    Fails unless the audit reads all of them.
+    """
     remaining = iter(scans)
 
     async def read_next() -> AsyncGenerator[AuditRecords, None]:

@@ -114,7 +114,7 @@ class ChoreographyModel:
     def _consume(
         self, node: ChoreographyModelState, service: int, rule_set: ServiceRules, number: int
     ) -> Iterator[tuple[str, ChoreographyModelState]]:
-        """Yield the states after a service consumes the next event of a stream, or a duplicate of an earlier one."""
+        """Yield the model states after a service consumes the next event of a stream, or an earlier one again."""
         index, stream = node.offsets[number][service], node.streams[number]
         if index < len(stream):
             offsets = _replace_item(node.offsets, number, _replace_item(node.offsets[number], service, index + 1))
@@ -160,7 +160,7 @@ class ChoreographyModel:
             yield f"{label}: {result}", updated if result == NO_RESPONSE else _add_to_outbox(updated, service, event)
 
     def _aborts(self, node: ChoreographyModelState) -> Iterator[tuple[str, ChoreographyModelState]]:
-        """Yield the states after a cancel request, an expired deadline or an operator aborts an undecided checkout."""
+        """Yield the model states after a cancellation, an expired deadline or an operator aborts a pending checkout."""
         order, budget = node.order, node.budget
         if order.is_decided:
             return
@@ -199,7 +199,7 @@ class ChoreographyModel:
 def _relay_steps(
     node: ChoreographyModelState, service: int, rule_set: ServiceRules
 ) -> Iterator[tuple[str, ChoreographyModelState]]:
-    """Yield the state after a service's relay publishes the oldest event in its outbox."""
+    """Yield the model state after a service publishes the oldest event in its outbox, if there is one."""
     outbox = node.outboxes[service]
     if outbox:
         index = ORDERS_STREAM if outbox[0] == PLACED else service
@@ -218,7 +218,7 @@ def _add_to_outbox(node: ChoreographyModelState, service: int, event: str) -> Ch
 
 
 def _trim_streams(node: ChoreographyModelState) -> ChoreographyModelState:
-    """Advance consumer offsets past irrelevant events, and drop events that every service has consumed.
+    """Return a model state with offsets advanced past irrelevant events, and fully consumed events dropped.
 
     This reduces the number of states. Events are retained while the budget allows a redelivery.
     """

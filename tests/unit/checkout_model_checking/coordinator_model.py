@@ -1,4 +1,4 @@
-"""Model of a coordinated checkout: coordinators, their saga logs, the order and two participants.
+"""A state model of a saga-based checkout for model checking: coordinators, logs, the order and two participants.
 
 A coordinator runs `libs.saga.state_machine` on the production saga definitions, reduced to two participants and few
 attempts. It writes its log like `libs.saga.executor`: decisions are durable before it continues, and other entries may
@@ -68,9 +68,9 @@ STOPPED = PARKED | {SagaPhase.ENDED}
 
 @dataclass(frozen=True, slots=True)
 class ProtocolOverrides:
-    """The protocol behaviour and invariants used to model-check a coordinated checkout.
+    """Replaceable parts of the checkout protocol and its invariants, with which a model checking test injects a bug.
 
-    The defaults match production. A test replaces one of them to inject a bug.
+    The defaults match production.
     """
 
     next_actions: Callable[[Saga, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
@@ -87,7 +87,7 @@ def _state_key(state: SagaState) -> object:
 
 
 class CoordinatorModel:
-    """A model of one order's coordinated checkout, and optionally of a later cancellation saga.
+    """A state model of one order's saga-based checkout, and optionally its cancellation, for model checking.
 
     `behaviours` gives one behaviour per participant. By default, all participants use `rules.behaviour`.
     """
@@ -207,7 +207,10 @@ class CoordinatorModel:
         yield "another coordinator takes over", self._write_log(joined, saga_index, len(saga_node.runs), successor)
 
     def _messages(self, node: CoordinatorModelState) -> Iterator[tuple[str, CoordinatorModelState]]:
-        """Yield the states after a message arrives, with its response either lost or received by a waiting caller."""
+        """Yield the model states after a command arrives, with its response either lost or received by the coordinator.
+
+        This includes a participant that queries the outcome of its expired hold.
+        """
         sagas, order, participants, sent, budget = node
         for label, order_after, participants_after, sent_after in self._moves(order, participants, sent):
             yield label, CoordinatorModelState(sagas, order_after, participants_after, sent_after, budget)
@@ -222,7 +225,7 @@ class CoordinatorModel:
                     )
 
     def _waiting(self, sagas: tuple[ModelledSagaState, ...]) -> Iterator[tuple[int, int, int, int]]:
-        """Yield (saga index, run index, call index, message bit) for each call that is waiting for a response."""
+        """Yield the saga, coordinator and call index and the message bit of each modelled call in flight."""
         for saga_index, saga_node in enumerate(sagas):
             for index, run in enumerate(saga_node.runs):
                 for call_index, call in enumerate(run.calls):
@@ -262,7 +265,7 @@ class CoordinatorModel:
     # Calls
 
     def _start_calls(self, saga_index: int, state: int) -> list[tuple[int, tuple[int, ...]]]:
-        """Return every combination in which each of the next calls is either sent or fails as unavailable.
+        """Return every way in which a modelled coordinator's next commands can each be sent or fail as unavailable.
 
         Each item is the bit set of the sent messages, and the initial state of each call.
         """
@@ -290,7 +293,7 @@ class CoordinatorModel:
     def _record_results(
         self, node: CoordinatorModelState, saga_index: int, index: int, run: CoordinatorRunState
     ) -> CoordinatorModelState:
-        """Apply the results of parallel calls to the coordinator's state once the last call has finished."""
+        """Return the model state with a coordinator's call results stored, and applied to its saga once all are in."""
         if WAITING not in run.calls:
             state = run.state
             for entry in run.calls:
@@ -319,7 +322,7 @@ class CoordinatorModel:
         return StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "failed")
 
     def _bit(self, saga_index: int, action: RunStepInstruction | UndoStepInstruction) -> int:
-        """Return the bit that identifies the command message for a saga step's action or compensation."""
+        """Return the bit that stands for a saga step's command in the model checker's bit set of sent messages."""
         saga = self._sagas[saga_index]
         assert saga is not None
         step = saga.step(action.step)
@@ -375,7 +378,7 @@ class CoordinatorModel:
     def _arrive(
         self, bit: int, order: int, participants: tuple[int, ...]
     ) -> list[tuple[str, int, tuple[int, ...], str]]:
-        """Return every outcome of delivering a message, as (label, order, participants, response)."""
+        """Return every possible result of delivering a modelled command, as (label, order, participants, response)."""
         ((_, message),) = self._network.sent(bit)
         index = message.participant
         if index == ORDER:
@@ -390,7 +393,7 @@ class CoordinatorModel:
     def _move(
         self, order: int, participants: tuple[int, ...], sent: int
     ) -> list[tuple[str, int, tuple[int, ...], int]]:
-        """Return the transitions that need no coordinator: a message arrives, or a participant queries the outcome."""
+        """Return the model transitions without a coordinator: a command arrives, or a service asks for the outcome."""
         moves = [
             (label, changed, after, sent)
             for bit, _ in self._network.sent(sent)
@@ -404,7 +407,7 @@ class CoordinatorModel:
         return [move for move in moves if move[1:] != (order, participants, sent)]
 
     def _query_coordinator(self, order: int, index: int) -> tuple[int, int, str]:
-        """Resolve a participant's expired hold or prepared transaction by querying the order service.
+        """Model a participant that asks the order service whether to confirm its expired hold or prepared transaction.
 
         Returns the updated order, the bit of the command that the participant sends to itself, and the outcome.
         """

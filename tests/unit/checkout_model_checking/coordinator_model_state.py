@@ -22,7 +22,7 @@ class FaultBudget(NamedTuple):
 
 
 class CoordinatorRunState(NamedTuple):
-    """One coordinator's in-memory state for one saga.
+    """The model checker's record of what one coordinator process holds in memory about one saga.
 
     Attributes:
         state: The interned saga state.

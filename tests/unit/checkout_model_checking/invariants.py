@@ -13,7 +13,7 @@ Invariant = Callable[[Order, Sequence[ParticipantState]], str]
 
 
 def each_effect_happens_at_most_once(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that no action or compensation is applied more than once (G2)."""
+    """Return a violation message if a checkout step or compensation was applied twice, or else "" (G2)."""
     return _report_if_any(
         participants,
         lambda participant: participant.applied_count > 1 or participant.compensated_count > 1,
@@ -22,7 +22,7 @@ def each_effect_happens_at_most_once(order: Order, participants: Sequence[Partic
 
 
 def no_action_after_its_compensation(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that no action takes effect after its compensation, even after an empty compensation (G6)."""
+    """Return a violation message if a checkout step is in effect after its compensation ran, or else "" (G6)."""
     return _report_if_any(
         participants,
         lambda participant: _was_undone(participant) and participant.is_live,
@@ -31,7 +31,7 @@ def no_action_after_its_compensation(order: Order, participants: Sequence[Partic
 
 
 def confirmed_order_has_every_effect(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that a confirmed order keeps its effect at every participant, unless its customer cancels it (G3)."""
+    """Return a violation message if a confirmed, uncancelled order lacks its charge or booking, or else "" (G3)."""
     if order.status is not OrderStatus.CONFIRMED or order.cancel_requested:
         return ""
     return _report_if_any(
@@ -42,7 +42,7 @@ def confirmed_order_has_every_effect(order: Order, participants: Sequence[Partic
 
 
 def aborted_order_has_no_effect(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that a rejected or cancelled order has no committed effect (G4).
+    """Return a violation message if a rejected or cancelled order still has a hold, charge or booking (G4).
 
     `aborted_order_has_nothing_prepared` covers prepared transactions.
     """
@@ -54,7 +54,7 @@ def aborted_order_has_no_effect(order: Order, participants: Sequence[Participant
 
 
 def aborted_order_has_nothing_prepared(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that a rejected or cancelled order leaves no prepared transaction for its participant to resolve."""
+    """Return a violation message if a rejected or cancelled order still has a prepared transaction, or else ""."""
     return (
         _report_if_any(
             participants, lambda participant: participant.prepared is not None, "a transaction is still prepared"
@@ -65,13 +65,16 @@ def aborted_order_has_nothing_prepared(order: Order, participants: Sequence[Part
 
 
 def nothing_is_final_before_the_decision(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that no hold is confirmed before its order is, because until then other holds may still be released."""
+    """Return a violation message if a reservation (hold) was made final before its order was confirmed, or else ""."""
     decided = order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED, OrderStatus.CANCELLED}
     return "" if decided else _report_if_any(participants, _was_made_final, "a hold was confirmed before its order")
 
 
 def holds_are_all_confirmed_or_all_released(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Check that no hold is released while another is confirmed, unless the customer cancels a confirmed order."""
+    """Return a violation message if one of an order's reservations is confirmed and another released, or else "".
+
+    A confirmed order that its customer cancels is exempt.
+    """
     if order.status is OrderStatus.CONFIRMED and order.cancel_requested:
         return ""
     released = any(participant.undo is not None for participant in participants)

@@ -21,18 +21,18 @@ class CheckableModel(Protocol[N]):
     def initial_state(self) -> N: ...
 
     def successors(self, node: N) -> Iterator[tuple[str, N]]:
-        """Yield a description and the resulting state of every transition from a state.
+        """Yield each transition that the model checker can take from a state, as (description, next state).
 
         An `AssertionError` counts as an invariant violation.
         """
         ...
 
     def find_violation(self, node: N) -> str:
-        """Return a description of the invariant that a state violates, or an empty string."""
+        """Return a description of the invariant that a model state violates, or an empty string if all hold."""
         ...
 
     def outcome(self, node: N) -> str:
-        """Return the outcome of a terminal state, or an empty string if the state is not terminal."""
+        """Return the result of a final model state, such as "confirmed", or an empty string if it is not final."""
         ...
 
     def describe(self, node: N) -> str: ...
@@ -52,7 +52,7 @@ class ModelCheckResult:
 
 @dataclass
 class _StateGraph:
-    """The explored state graph: its nodes in order of discovery, the parent of each node, and all edges."""
+    """The graph of the states that the model checker has explored, with their parents and all transitions."""
 
     numbers: dict[Hashable, int] = field(default_factory=dict)
     nodes: list[Hashable] = field(default_factory=list)
@@ -70,7 +70,7 @@ class _StateGraph:
 
 
 def explore(model: CheckableModel[N]) -> ModelCheckResult:
-    """Visit every reachable state of a model and check its invariants.
+    """Visit every reachable state of a state machine, check its invariants, and return the state and outcome counts.
 
     Raises:
         InvariantViolationError: If a state violates an invariant, or cannot reach a terminal state.
@@ -104,7 +104,7 @@ def explore(model: CheckableModel[N]) -> ModelCheckResult:
 
 
 def _check_termination(model: CheckableModel[N], graph: _StateGraph, leads_to_end: bytearray) -> None:
-    """Check that every state can reach a terminal state, by searching backwards from the terminal states."""
+    """Raise `InvariantViolationError` if a state that the model checker explored cannot reach any terminal state."""
     changed = True
     while changed:
         changed = False
@@ -117,7 +117,7 @@ def _check_termination(model: CheckableModel[N], graph: _StateGraph, leads_to_en
 
 
 def _format_counterexample(model: CheckableModel[N], graph: _StateGraph, index: int, problem: str) -> str:
-    """Format a violation with the transitions that lead to it from the initial state."""
+    """Format an invariant violation as text, with the model transitions that lead to it from the initial state."""
     steps: list[str] = []
     while index > 0:
         source = graph.parents[index]

@@ -18,7 +18,7 @@ PARTICIPANTS = ("payment", "shipping")
 
 
 class CommandMessage(NamedTuple):
-    """A command to a participant or to the order service. For the order service, `name` selects the command."""
+    """A command in the model checker's network, to a participant or to the order service (selected by `name`)."""
 
     participant: int
     operation: Operation
@@ -37,7 +37,7 @@ class MessageBitRegistry:
         return self._bits.setdefault(message, 1 << len(self._bits))
 
     def sent(self, bits: int) -> Sequence[tuple[int, CommandMessage]]:
-        """Return the messages in a bit set, each with its bit."""
+        """Decode a bit set of the model checker's sent messages into (bit, message) pairs."""
         if bits not in self._sent:
             self._sent[bits] = [(bit, message) for message, bit in self._bits.items() if bits & bit]
         return self._sent[bits]

@@ -30,13 +30,13 @@ PLACED = domain.create_order(
 
 
 def apply_event(order: Order, event: domain.OrderChangeEvent | None) -> Order:
-    """Return the order with an event applied. The version stays 1, so that equivalent states compare equal."""
+    """Return a modelled order with a domain event applied. Its version stays 1, so equivalent states compare equal."""
     return order if event is None else replace(domain.evolve(order, event), version=1)
 
 
 @cache
 def handle_command(order: Order, command: str) -> tuple[Order, bool]:
-    """Return the order after a saga command, and whether the command was accepted."""
+    """Return a modelled order after a saga command such as "confirm-order", and whether the command was accepted."""
     try:
         return apply_event(order, _decide(order, command)), True
     except RejectedError:
@@ -61,7 +61,7 @@ def _decide(order: Order, command: str) -> domain.OrderChangeEvent | None:
 
 @cache
 def request_cancel(order: Order) -> Order:
-    """Return the order after a cancel request. It is unchanged if the request is too late or a duplicate."""
+    """Return a modelled order after a cancel request. It is unchanged if the request is too late or a duplicate."""
     try:
         return apply_event(order, domain.request_cancel(order, "changed my mind", AT))
     except ConflictError:
@@ -70,7 +70,10 @@ def request_cancel(order: Order) -> Order:
 
 @cache
 def resolve(order: Order) -> tuple[Order, TransactionOutcome]:
-    """Return the updated order and the outcome for a participant's query. The query aborts an undecided order."""
+    """Answer a participant's query whether to confirm or cancel, and return the modelled order with the answer.
+
+    The query aborts an undecided order.
+    """
     if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
         return order, TransactionOutcome.CONFIRM
     if order.is_decided:
@@ -80,7 +83,7 @@ def resolve(order: Order) -> tuple[Order, TransactionOutcome]:
 
 @cache
 def abort(order: Order) -> Order:
-    """Return the order after its checkout is aborted. It is unchanged if the checkout has already finished."""
+    """Return a modelled order after its checkout is aborted. It is unchanged if the checkout has already finished."""
     try:
         return apply_event(order, domain.abort_checkout(order, "too-late", "", AT))
     except ConflictError:

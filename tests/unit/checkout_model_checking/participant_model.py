@@ -1,4 +1,4 @@
-"""Model of a participant, built on the production code for barrier claims, stored results and status changes.
+"""A state model of a service that takes part in a checkout, for model checking, built on the production code.
 
 A command is one transaction, so a crash during it is equivalent to a lost command or a lost response. The model has
 explicit states for the cases in which work is left unfinished:
@@ -44,7 +44,7 @@ REJECTION: StoredResult[bool] = rejection_result(RejectedError("rejected"))
 
 @dataclass(frozen=True, slots=True)
 class ParticipantBehaviour:
-    """Options for a modelled participant. A test injects a bug by turning a safeguard off.
+    """Options for a service in the checkout model checker. A test injects a bug by turning a safeguard off.
 
     Attributes:
         calls_provider: The participant calls an idempotent payment provider between the claim and the result.
@@ -58,7 +58,7 @@ class ParticipantBehaviour:
 
 
 class ParticipantState(NamedTuple):
-    """A modelled participant's barrier rows, record status, effect counts and state at the payment provider.
+    """The model checker's state of one service: idempotency rows, booking status, effect counts and provider charge.
 
     `prepared` is the complete state that results if the prepared transaction commits, or None.
     """
@@ -97,16 +97,16 @@ class ParticipantState(NamedTuple):
 
 
 CommandDeliveryOutcome = tuple[ParticipantState, str]
-"""A participant's state after a command, and the response that the caller receives."""
+"""A pair of a modelled service's state after a command and the response that the caller receives."""
 CommandWorkOutcome = tuple[ParticipantState, StoredResult[bool] | None]
-"""A participant's state after a command's work, and the result, which is None if the work was interrupted."""
+"""A pair of a modelled service's state after a command's work and its result, which is None if interrupted."""
 
 
 @cache
 def deliver(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> tuple[CommandDeliveryOutcome, ...]:
-    """Return every possible participant state and response after one delivery of a command."""
+    """Return every possible (state, response) pair after a modelled service receives one checkout command."""
     if mode is ExecutionMode.PREPARE:
         results = (
             _prepare(state, behaviour) if operation is Operation.DO else _end_prepared(state, operation, behaviour)
@@ -119,7 +119,7 @@ def deliver(
 
 
 def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[CommandDeliveryOutcome]:
-    """Run an action as a two-phase commit prepare.
+    """Return the possible (state, response) pairs after a modelled service handles a two-phase commit prepare.
 
     A success stays prepared, a rejection is committed immediately, and a duplicate gets the earlier response.
     """
@@ -136,7 +136,10 @@ def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[C
 
 
 def _committed_part(before: ParticipantState, prepared: ParticipantState) -> ParticipantState:
-    """Return the state that is already committed during a prepare: the claim and the provider call, if any."""
+    """Return the part of a modelled two-phase prepare that is already durable: its provider call and idempotency row.
+
+    Without a provider call, the state is unchanged.
+    """
     if not prepared.provider:
         return before
     assert prepared.do is not None
@@ -148,7 +151,10 @@ def _committed_part(before: ParticipantState, prepared: ParticipantState) -> Par
 def _end_prepared(
     state: ParticipantState, operation: Operation, behaviour: ParticipantBehaviour
 ) -> list[CommandDeliveryOutcome]:
-    """Commit or roll back a prepared transaction, then run the command normally or crash before that."""
+    """Return the possible (state, response) pairs after a modelled service commits or rolls back its prepare.
+
+    The service then handles the command normally, or crashes before that.
+    """
     if state.prepared is None:
         return _execute(state, operation, ExecutionMode.PREPARE, behaviour)
     ended = state.prepared if operation is Operation.CONFIRM else state._replace(prepared=None)
@@ -158,7 +164,7 @@ def _end_prepared(
 def _execute(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> list[CommandDeliveryOutcome]:
-    """Return the outcomes of an ordinary command: claim it, do any remaining work, and store the result."""
+    """Return the possible (state, response) pairs after a modelled service deduplicates and runs a command."""
     claim, claimed = _claim(state, operation, mode, behaviour)
     known = result_from_claim(claim, _decode, SUCCESS)
     if known is not None:
@@ -175,7 +181,7 @@ def _execute(
 def _claim(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> tuple[BarrierVerdict, ParticipantState]:
-    """Claim a command like the real barrier: insert missing rows, then evaluate the rows that existed before."""
+    """Model the idempotency check of a command: return the verdict, such as duplicate, and the state with its rows."""
     request = BarrierClaimRequest(KEYS[operation], FINGERPRINT, mode=mode)
     if not behaviour.barrier:
         return FirstAttemptVerdict(), state
@@ -203,7 +209,7 @@ def _store_result(
 
 
 def _local_work(state: ParticipantState, operation: Operation, mode: ExecutionMode) -> Iterator[CommandWorkOutcome]:
-    """Yield the outcomes of a command's work for a participant that calls no external service."""
+    """Yield the possible (state, result) pairs of a command in a modelled service that calls no payment provider."""
     match operation:
         case Operation.DO:
             yield state._replace(status=INITIAL_STATUS[mode], applied_count=state.applied_count + 1), SUCCESS
@@ -228,7 +234,7 @@ def _confirm(state: ParticipantState) -> CommandWorkOutcome:
 
 
 def _provider_work(state: ParticipantState, operation: Operation, mode: ExecutionMode) -> Iterator[CommandWorkOutcome]:
-    """Yield the outcomes of a command's work for a participant that calls a payment provider.
+    """Yield the possible (state, result) pairs of a command in a modelled service that calls a payment provider.
 
     The work may be interrupted after the claim and after each provider call.
     """
@@ -245,7 +251,7 @@ def _provider_work(state: ParticipantState, operation: Operation, mode: Executio
 
 
 def _provider_responses(state: ParticipantState) -> Iterator[ParticipantState]:
-    """Yield the possible states after a charge request to the provider. A duplicate request changes nothing."""
+    """Yield the model states after the payment provider approves or declines a charge. A repeat changes nothing."""
     if state.provider:
         yield state
     else:

@@ -13,7 +13,7 @@ OMITTED_STEPS = frozenset({"deduct-stock", "restock", "hold-stock", "confirm-sto
 def reduce_saga(
     saga: Saga, attempts: int = 1, pivot_attempts: int = 2, without: Collection[str] = OMITTED_STEPS
 ) -> Saga:
-    """Return a copy of a saga without the steps in `without`, and with the given attempt limits."""
+    """Return a smaller copy of a saga for model checking, without the steps in `without` and with fewer attempts."""
     step_retry, pivot_retry = RetryPolicy(attempts_max=attempts), RetryPolicy(attempts_max=pivot_attempts)
     return Saga(
         saga.name,
@@ -26,12 +26,12 @@ def reduce_saga(
 
 
 def with_two_attempts(saga: Saga) -> Saga:
-    """Return a reduced copy of a saga that allows two attempts for every step."""
+    """Return a saga reduced for model checking, without its inventory steps and with two attempts per step."""
     return reduce_saga(saga, attempts=2)
 
 
 def with_one_attempt(saga: Saga) -> Saga:
-    """Return a reduced copy of a saga that allows one attempt for every step, including the pivot."""
+    """Return a saga reduced for model checking, without its inventory steps and with one attempt per step."""
     return reduce_saga(saga, pivot_attempts=1)
 
 

@@ -1,4 +1,4 @@
-"""Model checking of the choreographed checkout, using the services' production rules."""
+"""Model checking tests that an event-driven (choreographed) checkout is consistent in every reachable state."""
 
 import pytest
 

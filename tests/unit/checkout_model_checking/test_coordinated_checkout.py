@@ -1,7 +1,7 @@
-"""Model checking of the orchestrated saga, try-confirm-cancel and two-phase commit with two participants.
+"""Model checking tests that saga, try-confirm-cancel and two-phase commit checkouts always stay consistent.
 
-The models run production code: the saga definitions, the state machine, the barrier's claim logic and the domain
-decisions. Every state must satisfy `invariants.py` and must be able to reach a terminal state.
+The models have two participants and run production code: the saga definitions, the state machine, the barrier's claim
+logic and the domain decisions. Every state must satisfy `invariants.py` and must be able to reach a terminal state.
 """
 
 import pytest

@@ -21,7 +21,7 @@ NO_BARRIER, NO_SUSPENSION = ParticipantBehaviour(barrier=False), ParticipantBeha
 
 
 def _confirms_before_the_decision(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
-    """Inject a bug that sends the steps after the pivot together with the pivot, without waiting for its result."""
+    """Return a saga's next actions with a deliberate bug: later steps do not wait for the deciding step (pivot)."""
     actions = state_machine.next_actions(saga, state)
     if (
         len(actions) == 1

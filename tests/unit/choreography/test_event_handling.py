@@ -1,4 +1,4 @@
-"""Tests of matching events to choreography rules, and of the result events that a service publishes."""
+"""Tests of how a service picks the checkout events that it handles, and which result events it publishes."""
 
 from datetime import UTC, datetime
 

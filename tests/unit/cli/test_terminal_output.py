@@ -75,7 +75,7 @@ def test_json_flag_is_ignored_after_a_double_dash() -> None:
 
 
 def iter_command_paths(group: Any, *prefix: str) -> Iterator[tuple[str, ...]]:
-    """Yield the argument path of a command group and of every command and group below it."""
+    """Yield the words that invoke each CLI command and group under `group`, such as ("order", "show")."""
     yield prefix
     for name, command in getattr(group, "commands", {}).items():
         yield from iter_command_paths(command, *prefix, name)

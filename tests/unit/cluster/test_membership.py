@@ -17,7 +17,7 @@ from tests.simulation.fake_participant import advance_time, run_until_idle
 
 @asynccontextmanager
 async def kept_alive(membership: ClusterMembership) -> AsyncIterator["asyncio.Future[str]"]:
-    """Join the cluster and renew the lease during the block.
+    """Make a replica join the cluster and keep renewing its membership lease during a `with` block.
 
     Yields a future that receives the error code if the lease is lost.
     """

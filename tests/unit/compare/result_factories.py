@@ -1,4 +1,4 @@
-"""Factories for sample comparison results, used to test the table, JSON and chart output."""
+"""Factories for sample results of `dockyard compare`, used to test its table, JSON and chart output."""
 
 from dataclasses import replace
 
@@ -45,7 +45,7 @@ def make_mode_result(name: str, scale: int = 1) -> CoordinationModeResult:
 
 
 def with_violations(result: CoordinationModeResult) -> CoordinationModeResult:
-    """Return a copy of a mode's result with unrefunded charges, unfinished orders and audit violations."""
+    """Return a copy of a sample benchmark result, with unrefunded charges, unfinished orders and violations added."""
     faults = replace(
         result.faults, finished=150, unfinished=50, violations=60, orders_violated=55, rules={"G1 abandoned": 60}
     )

@@ -1,4 +1,4 @@
-"""Tests for scheduling the coordination modes into rounds and slices for a comparison."""
+"""Tests of how `dockyard compare` splits each checkout mode's orders into rounds and rotates the modes fairly."""
 
 from collections import Counter
 

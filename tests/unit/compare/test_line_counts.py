@@ -1,4 +1,4 @@
-"""Tests for counting each coordination mode's lines of code, and for the list of sources that are counted."""
+"""Tests of how `dockyard compare` counts the lines of code of each checkout mode, such as saga or TCC."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Tests for computing a coordination mode's results from resource counters, ledger rows and audit violations."""
+"""Tests of how `dockyard compare` computes cost per order, billing totals and violations for a checkout mode."""
 
 from datetime import UTC, datetime
 

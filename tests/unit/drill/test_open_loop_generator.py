@@ -45,7 +45,10 @@ def test_recovery_starts_after_the_last_second_with_unserved_orders(served: list
 
 
 async def test_clients_do_not_wait_for_each_other_and_retry_when_rejected() -> None:
-    """Check the open loop with a server that waits for all five clients and then rejects each one's first order."""
+    """Check that the load generator sends orders without waiting for earlier responses, and retries rejected ones.
+
+    The server waits for all five clients, and then rejects each one's first order.
+    """
     received: list[asyncio.StreamWriter] = []
     all_arrived = asyncio.Event()
 

@@ -1,4 +1,4 @@
-"""Tests for the rules by which a drill passes or fails, and for the drill registry and chart."""
+"""Tests of when a failure or overload drill counts as passed, and of the list of drills and their chart."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Helpers that walk the error class hierarchy and find classes missing from a mapping table."""
+"""Test helpers that walk the error class hierarchy and find the classes that have no HTTP or gRPC status."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any

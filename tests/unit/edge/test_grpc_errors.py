@@ -45,7 +45,7 @@ CONNECTION_REFUSED_MESSAGE = (
 
 
 def rpc_error_from(status: status_pb2.Status) -> AioRpcError:
-    """Build the `AioRpcError` that a gRPC client raises when the server sends the given status."""
+    """Build the `AioRpcError` that a gRPC client raises when a server responds with `status`."""
     sent = rpc_status.to_status(status)
     return AioRpcError(sent.code, Metadata(), Metadata(*sent.trailing_metadata), sent.details)
 

@@ -1,4 +1,4 @@
-"""Tests that the problem type table documents every error code in the source code, and no unused code."""
+"""Tests that the table of API error types documents every error code in the source code, and no unused code."""
 
 import ast
 import re

@@ -1,4 +1,4 @@
-"""Tests of computing a projection's lag from the event pages that the projector reads."""
+"""Tests of computing how far a read model (projection) lags behind the event store, and how long it is blocked."""
 
 from libs.eventsourcing.projection_lag import LagTracker
 from libs.eventsourcing.store import EventPage

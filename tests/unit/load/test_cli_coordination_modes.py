@@ -1,4 +1,4 @@
-"""Tests for how `dockyard demo`, `bench` and `audit` handle and report coordination modes."""
+"""Tests of how `dockyard demo`, `bench` and `audit` handle and report checkout modes, such as saga or naive."""
 
 import re
 

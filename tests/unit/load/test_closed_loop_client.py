@@ -1,4 +1,4 @@
-"""Tests for how the closed-loop load client polls pending orders, times out and probes for naive mode."""
+"""Tests that the load test client polls pending orders, times out, and checks if naive checkouts are enabled."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable

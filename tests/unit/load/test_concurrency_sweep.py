@@ -1,4 +1,4 @@
-"""Tests for aggregating the rounds of a concurrency sweep and rendering them as a table, chart and JSON."""
+"""Tests that benchmark results at several concurrency levels are aggregated and shown as a table, chart and JSON."""
 
 from dataclasses import replace
 from pathlib import Path

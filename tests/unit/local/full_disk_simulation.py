@@ -1,4 +1,4 @@
-"""A simulated full disk for the current process."""
+"""A test helper that simulates a full disk for the current process by limiting the size of files."""
 
 import resource
 from collections.abc import Iterator

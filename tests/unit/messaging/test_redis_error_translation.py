@@ -18,7 +18,7 @@ STREAM = "orders:order:0"
 
 
 class FailingRedisConnectionPool(ConnectionPool):
-    """Connection pool that raises the given error instead of returning a connection."""
+    """A fake Redis connection pool that always raises a preset error instead of returning a connection."""
 
     def __init__(self, error: BaseException) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ def _subclasses(error_type: type[Exception]) -> Iterator[type[Exception]]:
 
 
 def _errors() -> Iterator[Exception]:
-    """Yield an instance of every `RedisError` subclass, and other errors that the client has been seen to raise."""
+    """Yield an instance of every `RedisError` subclass, and other errors that the Redis client is known to raise."""
     for error_type in dict.fromkeys(_subclasses(RedisError)):
         yield error_type("1 127.0.0.1:1")  # the format that the cluster errors parse
     yield from (hiredis.ProtocolError("?"), hiredis.ReplyError("?"))

@@ -1,4 +1,4 @@
-"""Builders for the orders and sagas that the admin action tests use."""
+"""Builders of sample orders and sagas for the tests of operator actions, such as retry, skip and close."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -32,6 +32,6 @@ def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> 
 
 
 def saga_with_log(saga: Saga, *entries: AnyLogEntry) -> SagaActionTarget:
-    """Return a saga transaction whose log contains `Started` followed by the given entries."""
+    """Return a sample saga for an operator to act on, whose log contains `Started` followed by `entries`."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
     return make_saga_transaction(saga, fold(record.entry for record in records), *records)

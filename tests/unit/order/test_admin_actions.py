@@ -1,4 +1,4 @@
-"""Tests of the admin action decisions: each action type, each rejection, and every parked state of every saga."""
+"""Tests of when an operator may retry, skip, compensate or close a stuck checkout, and what each action records."""
 
 import dataclasses
 from collections.abc import Iterator
@@ -270,7 +270,7 @@ def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
 
 
 def _parked_sagas(saga: Saga) -> Iterator[SagaActionTarget]:
-    """Yield the saga parked at each possible step, once for each point at which compensation could have started."""
+    """Yield a sample of a saga in every state in which it can be stuck (parked) on a step or a compensation."""
     groups = saga.groups()
     for index, group in enumerate(groups):
         before: list[AnyLogEntry] = [StepDone(step.name) for earlier in groups[:index] for step in earlier]
@@ -298,7 +298,7 @@ def _committing_log(saga: Saga, before: list[AnyLogEntry], group: list[Step], st
 
 
 def _compensating_log(saga: Saga, index: int, reached: int, stuck_step: Step) -> list[AnyLogEntry]:
-    """Return the log of a saga that ran `reached` groups, and was parked while compensating group `index`."""
+    """Return the log of a saga that ran `reached` groups of steps, then got stuck while compensating `stuck_step`."""
     groups = [group for group in saga.groups() if group[0].kind is StepKind.COMPENSATABLE][:reached]
     sent: list[AnyLogEntry] = [StepDone(step.name) for group in groups for step in group]
     undone: list[AnyLogEntry] = [UndoDone(step.name) for group in groups[index + 1 :] for step in group]

@@ -1,4 +1,4 @@
-"""Model checking of admin actions: no sequence of permitted actions leaves an order's saga with partial effects.
+"""Model checking tests that no sequence of permitted operator actions leaves an order's saga half applied.
 
 The order service's production code decides each action, and `tests/unit/saga/model_checker.py` explores the states.
 Each step has one attempt. Remote steps are all handled alike, so most of them are omitted.
@@ -54,7 +54,10 @@ SMALL_CANCELLATION = with_steps(CANCELLATION, "request-cancel", "cancel-booking"
 
 
 class AdminActionModelChecker(SagaModelChecker):
-    """A saga model checker in which the order service decides each admin action and also updates the order."""
+    """A saga model checker that also explores operator actions (retry, skip, compensate, close) on an order.
+
+    The order service's production rules decide each action, which may also update the order.
+    """
 
     def _recovery_steps(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         log = self._states[node.log]

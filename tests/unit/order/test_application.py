@@ -25,7 +25,7 @@ ORDER_INPUT = PlaceOrderInput(
 
 
 class StubCatalogueLoader:
-    """A catalogue loader stub that treats every product as already loaded."""
+    """A stub for the order service's product catalogue loader, which treats every product as already loaded."""
 
     async def ensure_loaded(self, skus: Collection[str]) -> None:
         return

@@ -30,7 +30,7 @@ def make_order(order_id: str = "ord_1") -> Order:
 
 
 class FakeParticipants:
-    """A fake for all participants that records calls, blocks them on `gate`, and raises the configured errors."""
+    """A fake of inventory, payment and shipping that records commands, waits for `gate`, and raises preset errors."""
 
     def __init__(self, **errors: DockyardError) -> None:
         self.errors = errors

@@ -1,4 +1,4 @@
-"""Tests of the human-readable output of `dockyard order show`: time offsets, holds and the current blocker."""
+"""Tests of the text output of `dockyard order show`: event times, reservations and what the order waits for."""
 
 import re
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""Tests of order subscriptions: a waiter gets a current version even if updates arrive out of order."""
+"""Tests that a request waiting for an order change gets the newest version, even if updates arrive out of order."""
 
 import asyncio
 

@@ -61,7 +61,7 @@ EMPTY_RESULTS: dict[str, Any] = {
 
 
 class FakeParticipantServer:
-    """A fake participant batch RPC, with a real `RemoteParticipant` client. It records calls and can block them."""
+    """A fake gRPC service that records and can block batches of saga commands, with a real client connected to it."""
 
     def __init__(self, name: str = "inventory", response: Any = None) -> None:
         self.name = name
@@ -90,7 +90,7 @@ class FakeParticipantServer:
         return [self.response] * len(commands)
 
     def _respond_with_lock(self, command: Any) -> Any:
-        """Return a lock fault if the command's transaction id contains `locked_row`, or else the normal response."""
+        """Return a fake lock error if a command's transaction id contains `locked_row`, else the normal response."""
         if self.locked_row not in command.context.transaction_id:
             return self.response
         fault = participant_pb2.Fault(
@@ -117,7 +117,7 @@ class FakeParticipantServer:
 
 
 def make_command(participant: str, spec: str, order_id: str = "o1") -> SagaCommand:
-    """Build a command from a spec of the form "<operation> <execution mode>", such as "do reserve"."""
+    """Build a sample saga command from a string of the form "<operation> <execution mode>", such as "do reserve"."""
     operation, mode = spec.split()
     effect, body = STEPS[participant], BODIES[participant]
     return SagaCommand(participant, effect, order_id, body, Operation(operation), ExecutionMode(mode))

@@ -1,4 +1,4 @@
-"""Tests of the order timeline, which merges events, saga logs and audit trails and reports the current blocker."""
+"""Tests that an order's timeline merges its history from all services and says what the order is waiting for."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any

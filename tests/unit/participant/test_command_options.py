@@ -1,4 +1,4 @@
-"""Tests of parsing a participant command's options: deadline, execution mode and lock waiting."""
+"""Tests of parsing the options of a gRPC checkout command: deadline, execution mode and waiting for locks."""
 
 import math
 

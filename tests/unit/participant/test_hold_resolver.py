@@ -1,4 +1,4 @@
-"""Tests of the hold resolver, which queries the coordinator for the outcome of expired holds."""
+"""Tests of how a service settles expired reservations (holds) by asking the coordinator for their outcome."""
 
 import asyncio
 from collections.abc import Sequence

@@ -28,7 +28,7 @@ CHARGE = Charge("ch_1", "pay_1", "pay_1", 4900, "EUR", 0)
 
 
 def behaviours_for(token: str, key: str = "pay_1", attempts: int = 4) -> list[SimulatedBehaviour]:
-    """Return a test card's simulated behaviour for each of its first attempts."""
+    """Return how the simulated payment provider responds to each of the first attempts to charge a test card."""
     return [choose_behaviour(token, key, number) for number in range(attempts)]
 
 

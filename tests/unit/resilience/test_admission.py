@@ -1,4 +1,4 @@
-"""Tests of the admission controller and its queue of waiting requests."""
+"""Tests that the admission controller, which limits concurrent requests, queues or rejects the excess."""
 
 import asyncio
 

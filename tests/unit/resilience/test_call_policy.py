@@ -17,7 +17,7 @@ TIMEOUT_SECONDS = 5.0
 
 
 class GatedFakeBankService:
-    """Fake peer that first raises the given failures, then returns each call's number once `gate` is set."""
+    """A fake remote service that first raises preset errors, then returns each call's number once `gate` is set."""
 
     def __init__(self, *failures: DockyardError) -> None:
         self.failures = list(failures)
@@ -42,7 +42,7 @@ class GatedFakeBankService:
 
 
 class InstantSleepClock(ManualClock):
-    """Manual clock whose `sleep` advances the time and returns immediately."""
+    """A fake clock whose `sleep` advances the time and returns immediately."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
@@ -135,7 +135,7 @@ async def test_a_read_respects_the_request_deadline() -> None:
 
 
 async def warmed_up_policy(clock: ManualClock, bank: GatedFakeBankService, calls_max: int = 8) -> CallPolicy:
-    """Return a policy that has enough 10 ms latency samples to start hedging."""
+    """Return a policy for remote calls that has seen enough 10 ms reads to start hedging (duplicating) slow ones."""
 
     async def read() -> int:
         clock.advance(0.01)

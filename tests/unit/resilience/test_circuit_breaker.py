@@ -19,7 +19,7 @@ CONFIG = BreakerConfig(calls_min=3, open_seconds=OPEN_SECONDS)
 
 
 class FakeBankService:
-    """Fake peer that returns "charged", or raises `failure` if it is set."""
+    """A fake remote service for circuit breaker tests, which returns "charged" or raises `failure` if it is set."""
 
     def __init__(self) -> None:
         self.failure: BaseException | None = None

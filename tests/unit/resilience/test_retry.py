@@ -17,7 +17,7 @@ from tests.fakes.manual_clock import ManualClock
 
 
 class InstantSleepClock(ManualClock):
-    """Manual clock whose `sleep` records its duration, advances the time and returns immediately."""
+    """A fake clock whose `sleep` records its duration, advances the time and returns immediately."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -29,7 +29,7 @@ class InstantSleepClock(ManualClock):
 
 
 class FlakyPeer:
-    """Fake peer that raises each of the given failures in turn, and then returns "charged"."""
+    """A fake remote service for retry tests, which raises each preset error in turn and then returns "charged"."""
 
     def __init__(self, *failures: Exception) -> None:
         self._failures = list(failures)

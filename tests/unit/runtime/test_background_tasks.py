@@ -23,7 +23,7 @@ POLICY = RestartPolicy(initial_delay_seconds=1.0, delay_seconds_max=1.0, stable_
 
 
 class FlakyWorker:
-    """Worker that raises the next given failure on each start, then runs until it is cancelled.
+    """A fake background worker that raises its next preset error on each start, and later runs until cancelled.
 
     A failure of None makes it return instead.
     """
@@ -51,7 +51,7 @@ async def supervised(worker: FlakyWorker, clock: ManualClock) -> AsyncIterator["
 
 
 async def advance_until(clock: ManualClock, is_done: Callable[[], bool]) -> None:
-    """Advance the clock one second at a time until `is_done` returns true."""
+    """Advance a fake clock one second at a time until `is_done` returns true."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while not is_done():
             await asyncio.sleep(0)
@@ -114,7 +114,7 @@ async def test_cancellation_masked_by_a_cleanup_error_still_stops_the_task(
 
 
 class FatalError(Exception):
-    """Error that the test declares fatal, so the supervised task is not restarted."""
+    """An exception that a test declares fatal, to check that a background task that raises it is not restarted."""
 
 
 @pytest.mark.parametrize("failure", [FatalError(), ExceptionGroup("nested task group", [OSError(), FatalError()])])

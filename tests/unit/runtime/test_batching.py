@@ -1,4 +1,4 @@
-"""Tests of `Batcher`: how batches form, ordering by key, isolation of failures, locked rows and draining."""
+"""Tests of how `Batcher` groups items, orders them by key, isolates failures, handles locked rows and shuts down."""
 
 import asyncio
 import gc
@@ -29,7 +29,7 @@ HOUR_SECONDS = 3600.0
 
 
 class DoublingBatchHandler:
-    """Batch handler that doubles numbers and records its batches. A batch finishes only while `gate` is set."""
+    """A fake batch handler that doubles numbers and records its batches. A batch finishes only while `gate` is set."""
 
     def __init__(self, *, paused: bool = False) -> None:
         self.batches: list[list[int]] = []
@@ -74,7 +74,7 @@ async def test_items_queued_during_a_batch_form_the_next_batch_in_order() -> Non
 
 
 async def submit_one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[], object] = lambda: None) -> None:
-    """Submit items one at a time, yielding to the batcher in between; then call `then` and await all results."""
+    """Submit items to a batcher one at a time, letting it run in between. Then call `then` and await all results."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         for item in items:
             group.create_task(batcher.submit(item))
@@ -467,7 +467,7 @@ async def test_item_of_an_expired_or_disconnected_request_is_not_started() -> No
 
 
 class PendingResultBatchHandler:
-    """Batch handler that doubles even numbers at once and leaves odd ones pending until `resolve_pending`."""
+    """A fake batch handler that doubles even numbers at once and leaves odd ones pending until `resolve_pending`."""
 
     def __init__(self) -> None:
         self.batches: list[list[int]] = []
@@ -485,7 +485,7 @@ class PendingResultBatchHandler:
         return BatchResultPendingError(outcome)
 
     def resolve_pending(self, error: DockyardError | None = None) -> None:
-        """Complete every pending item with its doubled value, or with `error` if one is given."""
+        """Complete each item that the fake batch handler left pending, with its doubled value or with `error`."""
         pending, self.pending = self.pending, []
         self.has_pending.clear()
         for item, outcome in pending:

@@ -1,4 +1,4 @@
-"""Tests of `CohortScheduler`: new orders wait briefly to form larger batches, but not under light load."""
+"""Tests that `CohortScheduler` briefly delays new orders to form larger batches, but not under light load."""
 
 import pytest
 from hypothesis import given

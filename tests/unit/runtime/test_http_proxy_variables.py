@@ -1,4 +1,4 @@
-"""Tests of the proxy variables: which calls use a proxy and which do not."""
+"""Tests that outgoing calls use the `http_proxy` and `https_proxy` variables, except for `no_proxy` and loopback."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Script that runs saga scenarios with each failpoint armed, and prints the failpoints that were reached.
+"""A script that runs saga scenarios with each injected crash point (failpoint), and prints those that were hit.
 
 Each run is a forked process, because a failpoint kills its process with SIGKILL.
 """

@@ -47,7 +47,7 @@ PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
 
 
 class ModelledParticipantState(NamedTuple):
-    """A participant's state for one saga step.
+    """The saga model checker's record of whether a service has applied, rejected or compensated one step.
 
     `row` is the action's result in the barrier, `undone` is true once it is compensated, and `late` is true while a
     delayed copy of the action is still in flight.
@@ -66,7 +66,7 @@ ModelledParticipantStates = tuple[ModelledParticipantState, ...]
 
 
 class ModelledCoordinatorState(NamedTuple):
-    """The in-memory state of one coordinator that runs the saga.
+    """The saga model checker's record of what one coordinator process holds in memory while it runs a saga.
 
     `is_last_writer` is true if no other coordinator has written to the log since this one last read or wrote it.
     """
@@ -200,7 +200,7 @@ class SagaModelChecker:
                 yield self._write_log(node, index, coordinator)
 
     def _is_outage(self, coordinator: ModelledCoordinatorState, entry: AnyLogEntry) -> bool:
-        """Return whether an attempt failed because of an outage and does not count towards the retry limit.
+        """Return whether a modelled saga call failed in an outage, and so does not count towards the retry limit.
 
         Such attempts could repeat forever, so the fault budget bounds them.
         """
@@ -210,7 +210,7 @@ class SagaModelChecker:
     def _record_results(
         self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState
     ) -> ModelCheckerNode:
-        """Apply the results of parallel attempts to the coordinator's state once the last result has arrived."""
+        """Return the model state with a coordinator's call results stored, and applied to its saga once all are in."""
         if coordinator.todo:
             return self._replace_coordinator(node, index, coordinator)
         state = coordinator.state
@@ -224,7 +224,7 @@ class SagaModelChecker:
         )
 
     def _write_log(self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState) -> ModelCheckerNode:
-        """Make a coordinator's entries durable, or stop the coordinator if another one has written in the meantime."""
+        """Return the model state after a coordinator saves its saga log, or stops because another has written first."""
         if not coordinator.is_last_writer:
             return self._remove_coordinator(node, index)
         others = tuple(
@@ -245,7 +245,7 @@ class SagaModelChecker:
             yield self._take_over(node)
 
     def _admin_actions(self, node: ModelCheckerNode, log: SagaState) -> Iterator[tuple[AnyLogEntry, FaultBudget]]:
-        """Yield each entry that an operator may append to a parked saga's log, with the remaining budget."""
+        """Yield each log entry with which an operator can resume, skip or close a stuck saga, with the budget left."""
         budget = node.budget
         if budget.resumes:
             yield Resumed("ops", "fixed"), budget._replace(resumes=budget.resumes - 1)
@@ -256,7 +256,7 @@ class SagaModelChecker:
                 yield Skipped(step, "ops", "done manually", "ticket 7"), budget._replace(skips=budget.skips - 1)
 
     def _has_evidence(self, node: ModelCheckerNode, step: str, phase: SagaPhase) -> bool:
-        """Return whether an operator can truthfully skip a step of a parked saga.
+        """Return whether the modelled state justifies an operator in skipping a step of a stuck (parked) saga.
 
         To skip an action, it must be in effect. To skip a compensation, the action must not be in effect and must be
         unable to take effect later.
@@ -267,7 +267,7 @@ class SagaModelChecker:
         return not effect.is_applied and (bool(effect.row) or not (effect.late or node.coordinators))
 
     def _take_over(self, node: ModelCheckerNode) -> ModelCheckerNode:
-        """Add a coordinator that takes over the saga. Its first log entry fences off all other coordinators."""
+        """Return the model state after a new coordinator takes over a saga, which blocks the others' log writes."""
         successor = ModelledCoordinatorState(self._apply(node.log, TakenOver("another")))
         joined = node._replace(coordinators=(*node.coordinators, successor))
         return self._write_log(joined, len(node.coordinators), successor) if self.rules.logs_takeover else joined
@@ -333,7 +333,7 @@ class SagaModelChecker:
             yield _replace_item(participants, index, effect._replace(row=row))
 
     def _check(self, node: ModelCheckerNode) -> None:
-        """Check that no step is compensated in a state in which the pivot or a retriable step is done."""
+        """Raise `InvariantViolationError` if a modelled saga compensated a step after its deciding step (pivot)."""
         decided = [index for index, step in enumerate(self.saga.steps) if step.kind is not StepKind.COMPENSATABLE]
         if any(node.participants[index].row == DONE for index in decided) and any(
             effect.undone for effect in node.participants

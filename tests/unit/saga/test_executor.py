@@ -36,7 +36,7 @@ SAGAS = {"checkout": CHECKOUT}
 
 
 class GatedSagaLog:
-    """A saga log wrapper whose writes wait until `gate` is set, and raise the errors queued in `failures`."""
+    """A fake saga log whose writes wait until a test sets `gate`, and raise the errors queued in `failures`."""
 
     def __init__(self, log: MemorySagaLog) -> None:
         self._log = log
@@ -59,7 +59,7 @@ class GatedSagaLog:
 
 @dataclass
 class ExecutorHarness:
-    """A saga executor with a manual clock and in-memory fakes for its log, participant and lease store."""
+    """A test harness that holds a saga executor, a manual clock, and in-memory fakes of its dependencies."""
 
     clock: ManualClock
     memory_log: MemorySagaLog

@@ -1,4 +1,4 @@
-"""Tests that every saga failpoint is declared, and is reached by at least one scenario."""
+"""Tests that every point at which a saga can be made to crash (failpoint) is declared and reached by a scenario."""
 
 import subprocess
 import sys

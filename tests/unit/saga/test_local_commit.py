@@ -1,6 +1,7 @@
-"""Tests of the local commit, which stores a pivot or last compensation and its log entries in one transaction.
+"""Tests of committing a saga step in the coordinator's own database in one transaction with its log entries.
 
-The result must be the same as when the step and the log write run separately.
+This local commit applies to a pivot or a last compensation. The result must be the same as when the step and the log
+write run separately.
 """
 
 import asyncio
@@ -98,7 +99,7 @@ async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
 
 
 async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> None:
-    """Check that a periodic log flush does not repeat a saga's failed local commit.
+    """Check that a periodic log flush does not repeat a failed attempt to commit a saga step with its log entries.
 
     A flush queues every saga with unsaved entries. Retrying the local commit would run the pivot twice.
     """
@@ -153,7 +154,7 @@ async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
 
 
 def fail_once(error: DockyardError) -> Callable[[], None]:
-    """Return a function that raises the given error on its first call only."""
+    """Return a function that raises `error` on its first call and does nothing on later calls."""
     errors = [error]
 
     def fail() -> None:
@@ -195,7 +196,7 @@ async def test_cancel_request_during_the_local_commit_has_no_effect(saga: Saga) 
 
 
 async def test_flush_concurrent_with_a_local_commit_writes_entries_once() -> None:
-    """Check that a saga's log entries are written once when a periodic flush overlaps with its local commit."""
+    """Check that saga log entries are written once when a periodic flush overlaps a step that also commits them."""
     async with running_executor(sagas={"checkout": SHORT}, local_commit=True) as harness:
         harness.log.gate.clear()
         harness.start("o1", saga=SHORT)

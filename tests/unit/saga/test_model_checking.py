@@ -1,4 +1,4 @@
-"""Model checking of small sagas under failures, crashes, lost log entries, takeovers and cancel requests.
+"""Model checking tests of small sagas under failures, crashes, lost log entries, takeovers and cancel requests.
 
 `model_checker.py` checks these invariants:
 

@@ -40,7 +40,7 @@ class SimulatedReplica:
 
 
 class SimulatedReplicaCluster:
-    """Several saga executors that share a log, a lease store and a participant.
+    """A test cluster of saga executors that share an in-memory log, a lease store and a fake participant.
 
     The participant blocks the `charge` step until `may_charge` is set.
     """

@@ -15,7 +15,7 @@ MS = 1_000_000
 
 
 def span(span_id: str, parent_id: str = "", start_ms: int = 0, duration_ms: int = 10, **overrides: object) -> Span:
-    """Build a span with short ids and times in milliseconds."""
+    """Build a sample trace span from short ids and times in milliseconds."""
     fields = {
         "service": "order", "name": span_id, "trace_id": TRACE, "state": "", "attributes": {}, "links": {},
         "failure": "", "start_ns": start_ms * MS, "end_ns": (start_ms + duration_ms) * MS,

@@ -1,4 +1,4 @@
-"""The initial schema: products, stock deductions, outbox, inbox and barrier."""
+"""The inventory database's first migration: products, stock deductions, outbox, inbox and idempotency records."""
 
 from alembic import op
 

@@ -1,4 +1,4 @@
-"""The initial schema: event store, sagas, read models, admin actions, outbox, inbox and barrier."""
+"""The order database's initial migration: event store, sagas, read models, audit log, outbox, inbox, idempotency."""
 
 from alembic import op
 

@@ -1,4 +1,4 @@
-"""The initial schema: accounts, payments, the ledger, outbox, inbox and barrier."""
+"""The payment database's initial migration: accounts, payments, ledger, outbox, inbox and idempotency records."""
 
 from alembic import op
 

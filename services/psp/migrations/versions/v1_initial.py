@@ -1,4 +1,4 @@
-"""The initial schema: charges and refunds."""
+"""The first migration of the simulated payment provider's database, with tables for charges and refunds."""
 
 from alembic import op
 

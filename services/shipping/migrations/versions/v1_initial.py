@@ -1,4 +1,4 @@
-"""The initial schema: carriers, their capacity, shipments, outbox, inbox and barrier."""
+"""The shipping database's first migration: carriers, capacity, shipments, outbox, inbox and idempotency records."""
 
 from alembic import op
 

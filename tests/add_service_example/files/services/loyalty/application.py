@@ -37,18 +37,18 @@ class LoyaltyApplicationService:
     async def award(
         self, transaction_id: str, customer_id: str, amount: Money, options: CommandOptions
     ) -> LoyaltyResult:
-        """Award, hold or prepare the points for a transaction, depending on `options.mode`."""
+        """Award loyalty points for a checkout: at once, as a hold or as a prepared transaction, per `options.mode`."""
         action = AwardPoints(validate_field("customer_id", customer_id), amount, options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(build_award_command(transaction_id, action, options.mode), options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions) -> LoyaltyResult:
-        """Confirm a transaction's held points. A prepared award must be confirmed in prepare mode."""
+        """Make a checkout's held loyalty points final. A prepared (two-phase commit) award needs prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
     async def revoke(self, transaction_id: str, options: CommandOptions) -> LoyaltyResult:
-        """Revoke a transaction's awarded or held points. A prepared award needs prepare mode."""
+        """Revoke a checkout's awarded or held loyalty points. A two-phase commit award needs prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
         )
@@ -58,5 +58,5 @@ class LoyaltyApplicationService:
         return await self._queries.get_balance(validate_field("customer_id", customer_id))
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """Return the audit trail of the loyalty service for a transaction."""
+        """Return the history of what the loyalty service did for one checkout, such as holding or awarding points."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))

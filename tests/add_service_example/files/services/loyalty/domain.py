@@ -46,7 +46,7 @@ def create_award(transaction_id: str, customer_id: str, amount: Money, mode: Exe
 
 
 def confirm_or_undo(award: Award | None, operation: Operation) -> Award | None:
-    """Return an award after it is confirmed or revoked, or None if it is missing or already revoked.
+    """Return a loyalty award with its new status (awarded or revoked), or None if there is nothing to change.
 
     Raises:
         RejectedError: If the operation is a confirm and there is no award.

@@ -18,7 +18,7 @@ AWARD_POINTS = "award-points"
 
 @dataclass(frozen=True, slots=True)
 class AwardPoints:
-    """Action that awards or holds loyalty points for an order.
+    """Command data for awarding or holding the loyalty points of an order.
 
     `lease_ms` is how long points are held before the service queries the transaction's outcome.
     """
@@ -30,7 +30,7 @@ class AwardPoints:
 
 @dataclass(frozen=True, slots=True)
 class ConfirmOrUndo:
-    """Action that confirms or revokes an award of points, depending on the operation in its barrier key."""
+    """Marker for a command that confirms or revokes awarded points. The command's idempotency key says which."""
 
 
 LoyaltyAction = AwardPoints | ConfirmOrUndo
@@ -65,9 +65,9 @@ def build_completion_command(
 
 
 def build_prepared_result(command: ParticipantCommand[LoyaltyAction]) -> LoyaltyResult:
-    """Build the result for a retry of an award that an earlier attempt has already prepared.
+    """Build the empty result for a retried loyalty award that is already prepared for two-phase commit.
 
-    The prepared row cannot be read, so the result is empty.
+    The prepared row cannot be read until it commits, so the result has no points.
     """
     return LoyaltyResult()
 

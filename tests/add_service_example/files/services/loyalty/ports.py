@@ -12,7 +12,7 @@ from services.loyalty.domain import Award
 
 class AwardRepository(Protocol):
     async def lock(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Award], Collection[str]]:
-        """Lock the awards of these transactions until the unit of work ends, in key order.
+        """Lock the loyalty award rows of `transaction_ids` in key order, until the database transaction ends.
 
         Returns:
             The existing awards by transaction id, and the ids that were skipped because another database transaction
@@ -21,12 +21,12 @@ class AwardRepository(Protocol):
         ...
 
     async def save(self, awards: Sequence[Award], leases_ms: Sequence[int | None]) -> None:
-        """Insert new awards and update locked ones. `leases_ms` has a lease for each hold, and None otherwise."""
+        """Insert or update loyalty awards. `leases_ms` has the hold duration of each held award, and None otherwise."""
         ...
 
 
 class UnitOfWork(Protocol):
-    """Access to the award repository within one database transaction."""
+    """Interface of the loyalty unit of work, which gives access to the awards within one database transaction."""
 
     @property
     def awards(self) -> AwardRepository: ...

@@ -1,4 +1,4 @@
-"""Tests that loyalty points are awarded, revoked and limited in every safe coordination mode."""
+"""Tests that loyalty points are awarded, revoked and limited in every checkout mode that keeps data consistent."""
 
 import pytest
 

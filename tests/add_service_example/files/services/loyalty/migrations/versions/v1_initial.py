@@ -1,4 +1,4 @@
-"""The initial schema: awards, outbox, inbox and barrier."""
+"""Initial database migration of the loyalty service: the awards, outbox, inbox and idempotency tables."""
 
 from alembic import op
 
