@@ -141,7 +141,7 @@ def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> 
 def _messages_table(messages: list[dict[str, Any]]) -> "ResponsiveTable":
     from dockyard.tables import ResponsiveTable
 
-    table = ResponsiveTable("service", "id", "subject", "event", "state", "age", "error")
+    table = ResponsiveTable("service", "id", "ordering key", "event", "state", "age", "error")
     for message in messages:
         event, age = message["type"].rpartition(".")[2], f"{message['age_seconds']:.0f} s"
         table.add_row(
@@ -159,7 +159,7 @@ def _messages_table(messages: list[dict[str, Any]]) -> "ResponsiveTable":
 def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
     from dockyard.tables import ResponsiveTable
 
-    table = ResponsiveTable("time", "action", "id", "subject", "operator", "reason", "evidence")
+    table = ResponsiveTable("time", "action", "id", "ordering key", "operator", "reason", "evidence")
     for action in entries:
         cells = (
             action["action_type"],

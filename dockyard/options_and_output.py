@@ -39,7 +39,9 @@ HomeOption = Annotated[
     ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
-PlotOption = Annotated[Path | None, typer.Option(dir_okay=False, help="Save a chart of the result to this PNG file.")]
+PlotOption = Annotated[
+    Path | None, typer.Option(dir_okay=False, help="Save a chart to this PNG file (needs matplotlib).")
+]
 
 
 def load_plotter(module: str) -> Callable[[Any, Path], None]:

@@ -68,7 +68,7 @@ def _count_records(chunk: AuditRecords) -> dict[str, int]:
         "orders": len(chunk.orders),
         "sagas": len(chunk.sagas),
         "choreographies": len(chunk.choreographies),
-        "parked": sum(saga.status == "parked" for saga in chunk.sagas)
+        "parked_orders": sum(saga.status == "parked" for saga in chunk.sagas)
         + sum(record.status == "parked" for record in chunk.choreographies),
         "payments": len(chunk.payments),
         "charges": len(chunk.charges),
@@ -76,7 +76,7 @@ def _count_records(chunk: AuditRecords) -> dict[str, int]:
         "deductions": len(chunk.deductions),
         "products": len(chunk.products),
         "shipments": len(chunk.shipments),
-        "prepared": len(chunk.prepared),
+        "prepared_transactions": len(chunk.prepared),
         "dead_letters": sum(record.count for record in chunk.dead_letters),
         "forced_actions": len(chunk.forced_actions),
     }

@@ -15,7 +15,6 @@ from dockyard.options_and_output import (
     EXIT_FAILED,
     HomeOption,
     JsonOption,
-    PlotOption,
     load_plotter,
     print_result,
     print_stderr,
@@ -65,7 +64,10 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
         ),
     ] = False,
     rounds: Annotated[int, typer.Option(min=1, max=100, help="With --sweep: number of measurements per level.")] = 3,
-    plot: PlotOption = None,
+    plot: Annotated[
+        Path | None,
+        typer.Option(dir_okay=False, help="With --sweep: save a PNG chart here (needs matplotlib)."),
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Measure order throughput, latency and resource usage.

@@ -33,7 +33,7 @@ SUMMARIES = {
     "kill": "Kill each process in turn, with two replicas per service.",
     "freeze": "Freeze the busiest replica of the order service for longer than its lease.",
     "partition": "Cut one replica of the order service off from its database.",
-    "failover": "Kill the database server, and again after each restart.",
+    "failover": "Kill the database server repeatedly, and let it restart each time.",
     "recovery": "Kill the only order process while thousands of orders are in flight.",
 }
 DETAILS = """

@@ -67,7 +67,7 @@ def register(app: typer.Typer) -> None:
     app.command()(up)
     app.command()(down)
     app.command(epilog=exit_codes_help("a new process did not become ready, so the old one keeps running"))(restart)
-    app.command(epilog=exit_codes_help("the platform is not running or has a problem"))(status)
+    app.command(epilog=exit_codes_help("the platform is down, or a process crashed, hangs or lags"))(status)
 
 
 def up(

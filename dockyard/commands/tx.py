@@ -241,7 +241,7 @@ def _transaction_path(transaction_id: str) -> str:
 def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable":
     from dockyard.tables import ResponsiveTable
 
-    table = ResponsiveTable("transaction", "coordination", "status", "age", "waiting for", "skippable steps")
+    table = ResponsiveTable("transaction", "coordination", "status", "age", "reason or next step", "skippable steps")
     for tx in transactions:
         age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]

@@ -15,7 +15,7 @@ from dockyard.drill.environment import DrillEnvironment
 from dockyard.drill.failover_load_client import FailoverLoadClient, OrderTiming
 from dockyard.drill.fault_proxy import FaultProxy
 from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
-from dockyard.local.health_metrics import SagaLeaseStatus, fetch_health
+from dockyard.local.health_metrics import ReplicaLeaseMetrics, fetch_health
 from libs.topology import HOST, MESSAGING_SERVICES
 
 # The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease
@@ -221,7 +221,7 @@ def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
     return order.first_replica == process and order.started_at < failed_at < order.finished_at
 
 
-async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, SagaLeaseStatus]]:
+async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, ReplicaLeaseMetrics]]:
     """Fetch the name of each order service replica that holds a lease for running sagas, and the lease's state."""
     urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
     results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))

@@ -90,7 +90,7 @@ def _add_idle_rows(table: ResponsiveTable, result: BenchmarkResult | Concurrency
     if result.databases_idle_per_s != CommitAndStatementCounts():
         table.add_row("idle usage per second", _format_usage(result.databases_idle_per_s))
     if result.commits_before_response is not None:
-        table.add_row("commits before response", f"{result.commits_before_response:g} (with a single client)")
+        table.add_row("commits before each response", f"{result.commits_before_response:g} (one client, no batching)")
 
 
 def _add_verdict_rows(table: ResponsiveTable, result: BenchmarkResult | ConcurrencySweepResult) -> None:

@@ -12,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from dockyard.client_tls import tls_verify
 from libs.telemetry import names
 
-# In the order of the fields of `SagaLeaseStatus`.
+# In the order of the fields of `ReplicaLeaseMetrics`.
 LEASE_METRICS = (
     names.METRIC_FENCING_TOKEN,
     names.METRIC_LEASE_REMAINING_SECONDS,
@@ -25,7 +25,7 @@ REQUEST_TIMEOUT_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class SagaLeaseStatus:
+class ReplicaLeaseMetrics:
     """State of the lease under which a replica runs sagas.
 
     Attributes:
@@ -57,7 +57,7 @@ class ServiceHealthMetrics:
     lag_seconds: Mapping[str, float] = field(default_factory=dict)
     parked: Mapping[str, int] = field(default_factory=dict)
     breakers: Mapping[str, str] = field(default_factory=dict)
-    lease: SagaLeaseStatus | None = None
+    lease: ReplicaLeaseMetrics | None = None
 
 
 def fetch_health(url: str) -> ServiceHealthMetrics | None:
@@ -92,9 +92,9 @@ def parse_health(metrics: str) -> ServiceHealthMetrics:
     )
 
 
-def _to_lease(token: float, remaining_seconds: float, *counts: float) -> SagaLeaseStatus | None:
+def _to_lease(token: float, remaining_seconds: float, *counts: float) -> ReplicaLeaseMetrics | None:
     """Build the status of a replica's saga lease from its metrics, or return None if the fencing token is 0.
 
     A token of 0 means that the replica holds no lease.
     """
-    return SagaLeaseStatus(int(token), round(remaining_seconds, 2), *map(int, counts)) if token else None
+    return ReplicaLeaseMetrics(int(token), round(remaining_seconds, 2), *map(int, counts)) if token else None

@@ -11,7 +11,7 @@ from libs.kernel.errors import StartupError, UnavailableError
 
 
 def with_secrets(persistent: PersistentPortsAndSecrets, names: Sequence[str]) -> PersistentPortsAndSecrets:
-    """Return a copy of the platform's saved secrets, with missing database passwords and card keys generated."""
+    """Return the platform's saved secrets, generating any missing database password or card encryption key."""
     fresh = {name: secrets.token_urlsafe(24) for name in names if name not in persistent.role_passwords}
     return replace(
         persistent, role_passwords=persistent.role_passwords | fresh, card_keys=persistent.card_keys or new_card_keys()

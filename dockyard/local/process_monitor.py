@@ -181,7 +181,7 @@ class RestartingProcessMonitor:
         """
         if not self._was_ready.is_set():
             self._record_failed_start(exit_reason, code)
-        uptime = self._clock.monotonic() - started_at
+        uptime = round(self._clock.monotonic() - started_at, 3)
         self._consecutive_crashes = self._spec.restart_policy.count_consecutive_crashes(
             self._consecutive_crashes, uptime
         )

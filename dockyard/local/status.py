@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dockyard.client_tls import with_admin_scheme
-from dockyard.local.health_metrics import SagaLeaseStatus, ServiceHealthMetrics, fetch_health
+from dockyard.local.health_metrics import ReplicaLeaseMetrics, ServiceHealthMetrics, fetch_health
 from dockyard.local.platform import LocalPlatform
 from dockyard.local.processes import resource_usage
 from dockyard.local.state import RecordedPlatformState, RecordedProcessState
@@ -45,7 +45,7 @@ class ProcessStatusReport:
     lag_seconds: Mapping[str, float]
     parked: Mapping[str, int]
     breakers: Mapping[str, str]
-    lease: SagaLeaseStatus | None = None
+    lease: ReplicaLeaseMetrics | None = None
 
 
 @dataclass(frozen=True, slots=True)

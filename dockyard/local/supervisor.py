@@ -95,7 +95,7 @@ class Supervisor:
         self._stopping = False
 
     async def run(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
-        """Start the local platform, call `on_ready`, and supervise its processes until `stop` shuts them down.
+        """Start the local platform, call `on_ready`, and supervise its processes until `stop()` is called.
 
         Raises:
             AlreadyRunningError: If another supervisor has locked the data directory.

@@ -143,12 +143,12 @@ class _FastApiWithErrorDocs(FastAPI):
 def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
     routes = APIRouter(tags=["monitoring"])
 
-    @routes.get("/healthz")
+    @routes.get("/healthz", summary="Check liveness")
     async def live() -> dict[str, str]:
         """Report that the process is running (liveness check)."""
         return {"status": "live"}
 
-    @routes.get("/readyz")
+    @routes.get("/readyz", summary="Check readiness")
     async def is_ready(request: Request) -> dict[str, Any]:
         """Return the service's readiness, or 503 if it is shutting down or a dependency is unavailable.
 

@@ -115,7 +115,7 @@ _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
     "no-such-path": ProblemType("No route matches this path. Paths do not end in a slash.", CHECK_URL),
     "not-found": ProblemType("There is no resource with this id.", CHECK_URL),
     "page-token-invalid": ProblemType("The `page_token` did not come from a previous page of this list.", FIX_REQUEST),
-    "position-invalid": ProblemType("The position to read after was not returned by an earlier write.", FIX_REQUEST),
+    "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_REQUEST),
     "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
     "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", FIX_REQUEST),
 }

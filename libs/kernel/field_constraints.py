@@ -36,7 +36,7 @@ class StringConstraint:
     @property
     def requirement(self) -> str:
         """The validation rule as a phrase that follows the field's name in an error message."""
-        return f"must have 1 to {self.max_length} characters: {self.description}"
+        return f"must be non-empty, with at most {self.max_length} characters: {self.description}"
 
 
 # No control characters, and at least one character that is not whitespace.

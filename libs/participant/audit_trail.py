@@ -16,6 +16,8 @@ from libs.participant.postgres_barrier import may_be_purged_sql
 from libs.runtime.database_connection import Connection
 
 ROWS_MAX = 100
+# Describe an operation that was rejected or is unfinished. Its label, such as "card charged", would read as a success.
+OPERATION_NOUNS = {Operation.DO: "request", Operation.CONFIRM: "confirmation", Operation.UNDO: "compensation"}
 
 # The barrier rows of one transaction in claim order. It omits the rows that only block an action that never ran.
 SELECT_EFFECTS = text(
@@ -155,12 +157,10 @@ def _label(effect: _AuditTrailRow, labels: AuditTrailLabels) -> str:
 
 
 def _to_event(effect: _AuditTrailRow, labels: AuditTrailLabels) -> TrailEvent:
-    label = _label(effect, labels)
-    if effect.rejection is not None:
-        return TrailEvent(
-            effect.at, f"{label}: rejected ({effect.rejection.code})", effect.step, effect.rejection.message
-        )
-    return TrailEvent(effect.at, label if effect.has_result else f"{label}: in progress", effect.step)
+    noun, rejection = OPERATION_NOUNS[effect.operation], effect.rejection
+    if rejection is not None:
+        return TrailEvent(effect.at, f"{noun} rejected: {rejection.code}", effect.step, rejection.message)
+    return TrailEvent(effect.at, _label(effect, labels) if effect.has_result else f"{noun} in progress", effect.step)
 
 
 def _to_active_effect(

@@ -139,7 +139,7 @@ class BarrierRow(msgspec.Struct, frozen=True):
     may_be_purged: bool = False
 
 
-class Barrier(Protocol):
+class IdempotencyBarrier(Protocol):
     """The interface of the idempotency barrier, the store that detects duplicate and out-of-order commands.
 
     It records keys and results in the caller's database transaction. A batch contains at most one request for each

@@ -28,7 +28,7 @@ class CoordinatorClient:
         self._stub = peer.stub(coordination_pb2_grpc.CoordinatorServiceStub)
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
-        """Request each transaction's outcome, in order, from the coordinator, which cancels undecided ones.
+        """Request each transaction's outcome, in order, from the coordinator, which tries to abort any that is open.
 
         `UNDECIDED` means that no decision could be made now. The call bypasses the circuit breaker, because its result
         releases locks and holds. The caller does its own backoff.

@@ -144,7 +144,7 @@ def _request_context(context: participant_pb2.CommandContext, options: CommandOp
 
 
 def check_context(context: participant_pb2.CommandContext) -> None:
-    """Validate the ids, operation, mode, lease and remaining time in a command's context.
+    """Validate a command's transaction id, step, operation, execution mode, hold duration and remaining time.
 
     Raises:
         InvalidRequestError: If a field is missing or out of range.

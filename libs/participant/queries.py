@@ -9,7 +9,7 @@ from libs.participant.prepared_transactions import PreparedTransactionStore
 from libs.runtime.database import Database
 
 
-class HoldSqlStatements:
+class HoldLookupSql:
     """The SQL statements that find a service's holds (TCC reservations) in one of its tables.
 
     Args:
@@ -42,7 +42,7 @@ class HoldSqlStatements:
         )
 
 
-class ParticipantQueries:
+class AuditTrailAndHoldQueries:
     """The base class of a participant's read-only queries, which reads audit trails and expired holds.
 
     Args:
@@ -56,7 +56,7 @@ class ParticipantQueries:
         self,
         database: Database,
         labels: Mapping[str, AuditTrailLabels],
-        holds: HoldSqlStatements,
+        holds: HoldLookupSql,
         prepared: PreparedTransactionStore | None,
     ) -> None:
         self._database = database

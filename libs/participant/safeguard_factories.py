@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from libs.messaging.inbox import Inbox
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.participant.decision_log import DecisionPolicy, cancel_durably
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.resilience.admission import AdmissionController
@@ -24,7 +24,7 @@ class SafeguardFactories:
     `dockyard.run_without_safeguards`, to show what goes wrong without them.
     """
 
-    barrier: Callable[[Connection], Barrier] = PostgresBarrier
+    barrier: Callable[[Connection], IdempotencyBarrier] = PostgresBarrier
     """Creates the store that detects duplicate commands (the idempotency barrier) for a database transaction."""
 
     inbox: Callable[[Connection, str], Inbox] = Inbox

@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Generic, TypeVar
 
 from libs.messaging.outbox import Outbox
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.runtime.database import Database
 from libs.runtime.database_connection import Connection
 from libs.runtime.failpoints import failpoint
@@ -21,7 +21,7 @@ class PostgresUnitOfWork:
     which rows are locked.
     """
 
-    def __init__(self, connection: Connection, barrier: Barrier) -> None:
+    def __init__(self, connection: Connection, barrier: IdempotencyBarrier) -> None:
         self.outbox = Outbox(connection)
         self.barrier = barrier
 
@@ -29,7 +29,7 @@ class PostgresUnitOfWork:
 U = TypeVar("U", bound=PostgresUnitOfWork)
 
 # Builds a service's unit of work on a connection. The last argument is `wait_for_locks`.
-UnitOfWorkBuilder = Callable[[Connection, Barrier, bool], U]
+UnitOfWorkBuilder = Callable[[Connection, IdempotencyBarrier, bool], U]
 
 
 def commit_failpoints(name: str) -> tuple[str, str]:
@@ -50,7 +50,7 @@ class UnitOfWorkFactory(Generic[U]):
         short_lock_database: Database,
         build_unit: UnitOfWorkBuilder[U],
         wake_relay: Callable[[], None],
-        barrier: Callable[[Connection], Barrier],
+        barrier: Callable[[Connection], IdempotencyBarrier],
     ) -> None:
         self._database = database
         self._short_lock_database = short_lock_database

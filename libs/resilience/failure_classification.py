@@ -15,7 +15,7 @@ def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError |
     """Convert an error to the transient failure that it represents, or return None if a retry would not help.
 
     Transient failures are `UnavailableError`, `InDoubtError`, httpx's transport errors, and the error that
-    `raise_for_status()` raises for 408, 425, 429 and 5xx.
+    `raise_for_status()` raises for 408, 425, 429 and 5xx. A transport error caused by an invalid request is not.
     """
     match error:
         case UnavailableError() | InDoubtError():

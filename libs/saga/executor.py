@@ -48,8 +48,8 @@ from libs.saga.log_entries import (
     UndoFailed,
 )
 from libs.saga.state_machine import (
+    COMPENSATED,
     COMPLETED,
-    UNDONE,
     ExecutorInstruction,
     RunStepInstruction,
     SagaPhase,
@@ -162,7 +162,7 @@ class SagaExecutor:
     ) -> None:
         for saga in sagas.values():
             declare(*saga_failpoints(saga))
-            for outcome in (COMPLETED, UNDONE, PARKED):
+            for outcome in (COMPLETED, COMPENSATED, PARKED):
                 metrics.SAGAS_FINISHED.labels(saga.name, outcome)
         for reason in (LEASE_EXPIRED, TAKEN_OVER):
             metrics.SAGA_WRITES_FENCED.labels(reason)
@@ -258,7 +258,10 @@ class SagaExecutor:
         await self._membership.leave()
 
     async def _run_as_member(self) -> None:
-        """Run sagas while this process holds its lease, and raise `UnavailableError` when the lease is lost."""
+        """Run this replica's sagas until it loses its cluster membership lease.
+
+        The loss raises `UnavailableError` inside an `ExceptionGroup`.
+        """
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group

@@ -168,7 +168,7 @@ class ForceClosed(BaseLogEntry, frozen=True, tag="ForceClosed"):
 
 
 class Ended(BaseLogEntry, frozen=True, tag="Ended"):
-    """A saga log entry recording that the saga finished, with the outcome `completed` or `undone`."""
+    """A saga log entry recording that the saga finished, with the outcome `completed` or `compensated`."""
 
     outcome: str
 

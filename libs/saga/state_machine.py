@@ -7,7 +7,7 @@ It does no I/O and keeps no other state, so recovery after a crash uses the same
     committing    -> ended          all steps are done (outcome: completed)
     committing    -> compensating   the pivot is rejected, or the saga is cancelled and the pivot had no effect
     committing    -> parked         a step is out of attempts, or a retriable step is rejected
-    compensating  -> ended          all compensations are done (outcome: undone)
+    compensating  -> ended          all compensations are done (outcome: compensated)
     compensating  -> parked         a compensation is out of attempts
     parked        -> (as before)    an operator resumes the saga or skips a step
     parked        -> ended          an operator closes the saga (outcome: forced)
@@ -54,7 +54,7 @@ from libs.saga.log_entries import (
 )
 
 COMPLETED = "completed"
-UNDONE = "undone"
+COMPENSATED = "compensated"
 FORCED = "forced"
 
 
@@ -161,7 +161,7 @@ class SagaState(msgspec.Struct, frozen=True):
         undo: The decision to compensate, if there is one.
         cancel: The request to cancel, if there is one.
         parked: The reason why the saga is parked, or None.
-        outcome: `completed`, `undone` or `forced`, or None while the saga is unfinished.
+        outcome: `completed`, `compensated` or `forced`, or None while the saga is unfinished.
     """
 
     phase: SagaPhase = SagaPhase.RUNNING
@@ -452,7 +452,7 @@ def _compensating_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruc
             return (WriteLogInstruction(Parked(reason)),)
         if remaining:
             return tuple(_undo_action(step, state.step_state(step.name)) for step in remaining)
-    return (WriteLogInstruction(Ended(UNDONE)),)
+    return (WriteLogInstruction(Ended(COMPENSATED)),)
 
 
 def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:

@@ -55,7 +55,7 @@ def to_events(records: Sequence[LogRecord]) -> list[TimelineEvent]:
 
 
 def describe_state(records: Sequence[LogRecord]) -> str:
-    """Return a saga's status as one word: running, compensating, parked, completed, undone or forced."""
+    """Return a saga's status as one word: running, compensating, parked, completed, compensated or forced."""
     state = fold(record.entry for record in records)
     if state.outcome is not None:
         return state.outcome
@@ -120,7 +120,7 @@ def _describe_entry(entry: AnyLogEntry) -> tuple[str, str, int, str]:
         case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
             return f"{step} failed: {kind}", step, attempt, message
         case PivotDecided(step=step):
-            return f"pivot decided: {step}", step, 0, "no step is compensated while the pivot's outcome is unknown"
+            return f"pivot reached: {step}", step, 0, "if this step succeeds, the saga will not be compensated"
         case UndoDecided(step=step, code=code, message=message):
             return f"compensation started: {code}", step, 0, message
         case UndoDone(step=step, result=result):

@@ -19,7 +19,6 @@ from libs.participant.barrier import Operation
 from libs.saga import log_entries
 from libs.saga.definition import Step
 from libs.saga.log import PARKED, LogRecord, SagaInstance
-from libs.saga.state_machine import COMPLETED
 from libs.telemetry import names
 from libs.telemetry.tracing import (
     add_error_event,
@@ -124,9 +123,7 @@ class SagaSpanRecorder:
                     mark_failed(span, PARKED, entry.reason)
             case log_entries.Ended():
                 self._has_stopped = True
-                self._saga_span.set_attribute(
-                    names.SAGA_OUTCOME, "completed" if entry.outcome == COMPLETED else "compensated"
-                )
+                self._saga_span.set_attribute(names.SAGA_OUTCOME, entry.outcome)
 
     def _end_step_spans(self) -> None:
         while self._step_spans:

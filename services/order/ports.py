@@ -12,7 +12,7 @@ import msgspec
 from opentelemetry.context import Context
 
 from libs.kernel.money import Money
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.saga.log import LogAppendRequest
 from services.order.choreography import ChoreographyStage
 from services.order.domain import Order, OrderEvent
@@ -174,7 +174,7 @@ class UnitOfWork(Protocol):
     @property
     def choreographies(self) -> ChoreographyRepository: ...
     @property
-    def barrier(self) -> Barrier: ...
+    def barrier(self) -> IdempotencyBarrier: ...
 
 
 class UnitOfWorkFactory(Protocol):

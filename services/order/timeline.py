@@ -155,7 +155,7 @@ def _choreography_progress(choreography: ChoreographyState, order: Order) -> Che
     last_event, since = choreography.last_event, choreography.last_progress_at
     match choreography.stage:
         case ChoreographyStage.ENDED:
-            return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "undone")
+            return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "compensated")
         case ChoreographyStage.PARKED:
             return CheckoutProgress("parked", f"an operator: {choreography.parked_reason}", since)
         case stage:

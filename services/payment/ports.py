@@ -13,7 +13,7 @@ from libs.choreography.event_mapping import RuleMatch
 from libs.kernel.errors import InDoubtError, RejectedError
 from libs.kernel.money import Money
 from libs.participant.audit_trail import AuditTrail
-from libs.participant.barrier import Barrier, BarrierKey
+from libs.participant.barrier import BarrierKey, IdempotencyBarrier
 from services.payment.domain import LedgerEntry, Payment, ProviderVerdict
 
 
@@ -116,7 +116,7 @@ class UnitOfWork(Protocol):
     @property
     def payments(self) -> PaymentRepository: ...
     @property
-    def barrier(self) -> Barrier: ...
+    def barrier(self) -> IdempotencyBarrier: ...
     @property
     def publisher(self) -> EventPublisher: ...
 

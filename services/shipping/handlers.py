@@ -226,7 +226,10 @@ class _LockedCapacity:
 async def _book_shipments(
     unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, BookShipment]], capacity: _LockedCapacity
 ) -> OutcomesByIndex:
-    """Assign the earliest free carrier slot to each booking, or reject it, and insert the new shipments."""
+    """Assign the earliest free carrier slot to each booking, or reject it, and insert the new shipments.
+
+    A booking in a zone whose capacity is locked by another transaction gets `LockTimeoutError` instead.
+    """
     contended_zones = {zone for _, zone, _ in capacity.contended}
     outcomes: OutcomesByIndex = {}
     new_shipments: list[NewShipment] = []

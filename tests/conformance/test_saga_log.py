@@ -59,7 +59,7 @@ EVERY_ENTRY: tuple[AnyLogEntry, ...] = (
     Resumed("ops", "fixed"),
     Skipped("notify", "ops", "by phone", "ticket 7"),
     ForceClosed("ops", "cannot be fixed"),
-    Ended("undone"),
+    Ended("compensated"),
 )
 
 
@@ -204,7 +204,7 @@ async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogUnde
     "rival",
     [
         log_append("o1", Started(), TakenOver("run_2"), Ended("completed")),
-        log_append("o1", Started(), StepDone("deduct"), Ended("undone")),
+        log_append("o1", Started(), StepDone("deduct"), Ended("compensated")),
         log_append("o1", Started(), TakenOver("run_1"), time_offset=timedelta(microseconds=1)),
     ],
     ids=["another entry", "another result", "another time"],
@@ -243,7 +243,7 @@ async def test_conflicting_write_is_reported_and_stores_nothing(
         ),
         ((Started(), Parked("stuck"), Resumed("ops", "fixed"), Parked("stuck")), PARKED),
         ((Started(), Parked("stuck"), ForceClosed("ops", "cannot be fixed")), ENDED),
-        ((Started(), UndoDecided("deduct", "no", ""), Ended("undone")), ENDED),
+        ((Started(), UndoDecided("deduct", "no", ""), Ended("compensated")), ENDED),
     ],
 )
 async def test_the_last_decision_is_the_status(

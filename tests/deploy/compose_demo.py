@@ -38,7 +38,7 @@ def run_demo(project: ComposeProject, directory: Path) -> dict[str, Any]:
         raise SystemExit("the demo could not place the orders; see its output above")
     summary = dict(json.loads(output))
     audit = project.run_cli("audit", "--settle-seconds", "90")
-    return {**summary, "killed": killed, "violations": audit["violations"], "parked": audit["checked"]["parked"]}
+    return {**summary, "killed": killed, "violations": audit["violations"], "parked": audit["checked"]["parked_orders"]}
 
 
 def _kill_on_progress(project: ComposeProject, progress: "Iterator[str]") -> Iterator[str]:

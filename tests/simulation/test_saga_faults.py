@@ -339,7 +339,7 @@ async def check_invariants(simulation: SagaFaultSimulation) -> None:
     """
     stored = await simulation.log.load(simulation.saga_ids)
     outcomes = {name: _outcome(stored[name]) for name in simulation.saga_ids}
-    assert set(outcomes.values()) <= {"completed", "undone"}
+    assert set(outcomes.values()) <= {"completed", "compensated"}
     assert (
         max(simulation.shop.action_counts.values()) == 1
         and max(simulation.shop.compensation_counts.values(), default=1) == 1

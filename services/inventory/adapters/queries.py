@@ -8,7 +8,7 @@ from libs.kernel.errors import NotFoundError
 from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import HoldSqlStatements, ParticipantQueries
+from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
 from libs.runtime.batch_sql import text_arrays
 from libs.runtime.database import Database
 from services.inventory.adapters.row_mapping import PRODUCT_COLUMNS, product_from_row
@@ -33,10 +33,10 @@ SELECT_PRODUCT = text(_SELECT_PRODUCTS + " WHERE sku = :sku")
 SELECT_PRODUCTS_BY_SKU = text(_SELECT_PRODUCTS + " WHERE sku = ANY(:skus)").bindparams(*text_arrays("skus"))
 SELECT_PRODUCT_PAGE = text(_SELECT_PRODUCTS + " WHERE sku > :after ORDER BY sku LIMIT :limit")
 
-HOLDS = HoldSqlStatements("deductions")
+HOLDS = HoldLookupSql("deductions")
 
 
-class PostgresInventoryQueries(ParticipantQueries):
+class PostgresInventoryQueries(AuditTrailAndHoldQueries):
     """Read-only PostgreSQL queries for products and for the history of each transaction's stock changes."""
 
     def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:

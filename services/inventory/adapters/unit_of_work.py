@@ -10,7 +10,7 @@ from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.kernel.errors import UnavailableError
 from libs.messaging.event_envelopes import OutgoingEvent
 from libs.messaging.outbox import Outbox
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.batch_sql import RowLockingQuery, bigint_arrays, integer_arrays, text_arrays
 from libs.runtime.clock import Clock, IdGenerator
@@ -219,7 +219,7 @@ class InventoryUnitOfWork(PostgresUnitOfWork):
     """Unit of work that groups changes to products, stock deductions and outbox events in one database transaction."""
 
     def __init__(
-        self, connection: Connection, barrier: Barrier, wait_for_locks: bool, clock: Clock, ids: IdGenerator
+        self, connection: Connection, barrier: IdempotencyBarrier, wait_for_locks: bool, clock: Clock, ids: IdGenerator
     ) -> None:
         super().__init__(connection, barrier)
         self.products = PostgresProductRepository(connection, wait_for_locks=wait_for_locks)

@@ -151,7 +151,10 @@ class PostgresChoreographyRepository:
         )
 
     async def lock_stalled(self, limit: int) -> Sequence[StalledCheckout]:
-        """Lock and return up to `limit` choreographed checkouts whose deadline has passed, most overdue first."""
+        """Lock and return up to `limit` choreographed checkouts whose deadline has passed, most overdue first.
+
+        Only running and aborted checkouts qualify. Rows that another transaction has locked are skipped.
+        """
         rows = await self._connection.execute(LOCK_STALLED, {"limit": limit})
         return [
             StalledCheckout(order_id, ChoreographyStage(status), event, traceparent)

@@ -19,7 +19,7 @@ from libs.eventsourcing.store import (
 )
 from libs.kernel.money import Money
 from libs.messaging.outbox import Outbox
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.runtime.clock import Clock, IdGenerator
 from libs.runtime.database import Database
@@ -170,7 +170,7 @@ class PostgresUnitOfWork:
         ids: IdGenerator,
         deadline_seconds: float,
         fencing_token: int,
-        barrier: Barrier,
+        barrier: IdempotencyBarrier,
     ) -> None:
         self.committed = committed = CommittedChanges()
         self.orders = PostgresOrderRepository(connection, ids, committed, deadline_seconds)
@@ -196,7 +196,7 @@ class PostgresUnitOfWorkFactory:
         *,
         choreography_deadline_seconds: float = DEADLINE_SECONDS,
         get_fencing_token: Callable[[], int] = lambda: 0,
-        barrier_factory: Callable[[Connection], Barrier] = PostgresBarrier,
+        barrier_factory: Callable[[Connection], IdempotencyBarrier] = PostgresBarrier,
     ) -> None:
         self._database = database
         self._clock = clock

@@ -95,7 +95,7 @@ class CloseTransactionIn(AdminActionIn):
         str,
         optional_field_constraints("evidence"),
         Field(
-            description="Evidence that nothing is left to compensate. Required if no coordinator can tell.",
+            description="Evidence that nothing is left to compensate. Required if the checkout has no saga log.",
             examples=["Refunded by hand, ticket 4711."],
         ),
     ] = ""

@@ -9,7 +9,7 @@ from libs.kernel.errors import InvalidRequestError, NotFoundError
 from libs.kernel.money import Money
 from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.queries import HoldSqlStatements, ParticipantQueries
+from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
 from libs.runtime.database import Database
 from services.payment.adapters.row_mapping import COLUMNS, payment_from_row
 from services.payment.domain import CHARGE, Payment
@@ -27,7 +27,7 @@ TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
             (Operation.UNDO, ExecutionMode.RESERVE): "authorisation voided",
             (Operation.UNDO, ExecutionMode.PREPARE): "authorisation voided",
         },
-        holds={ExecutionMode.RESERVE: "money authorised", ExecutionMode.PREPARE: "money authorised"},
+        holds={ExecutionMode.RESERVE: "funds held on the card", ExecutionMode.PREPARE: "funds held on the card"},
     )
 }
 
@@ -62,9 +62,7 @@ SELECT_POSTINGS = text(
      WHERE account = 'customer:' || :account_id AND posting_id < :before ORDER BY posting_id DESC LIMIT :limit
     """
 )
-HOLDS = HoldSqlStatements(
-    "payments", held_condition="status = 'authorised'", coordinated_condition=f"step = '{CHARGE}'"
-)
+HOLDS = HoldLookupSql("payments", held_condition="status = 'authorised'", coordinated_condition=f"step = '{CHARGE}'")
 # Age and number of the payments that are waiting for a result from the payment provider.
 UNFINISHED_BACKLOG = text(
     """
@@ -78,7 +76,7 @@ POSTING_ID_MAX = 2**63 - 1
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class PostgresPaymentQueries(ParticipantQueries):
+class PostgresPaymentQueries(AuditTrailAndHoldQueries):
     """PostgreSQL queries for accounts, ledger postings, payments and audit trails."""
 
     def __init__(self, database: Database) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.batch_sql import (
     RowLockingQuery,
@@ -182,7 +182,9 @@ class PaymentUnitOfWork(PostgresUnitOfWork):
     fails with `LockTimeoutError`.
     """
 
-    def __init__(self, connection: Connection, barrier: Barrier, _: bool, clock: Clock, ids: IdGenerator) -> None:
+    def __init__(
+        self, connection: Connection, barrier: IdempotencyBarrier, _: bool, clock: Clock, ids: IdGenerator
+    ) -> None:
         super().__init__(connection, barrier)
         self.payments = PostgresPaymentRepository(connection)
         self.publisher = DeferredEventPublisher(connection, self.outbox, clock, ids)

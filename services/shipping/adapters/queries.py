@@ -8,7 +8,7 @@ from libs.kernel.errors import NotFoundError
 from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import HoldSqlStatements, ParticipantQueries
+from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
 from libs.runtime.database import Database
 from services.shipping.adapters.row_mapping import COLUMNS, shipment_from_row
 from services.shipping.domain import CarrierZoneCapacity
@@ -38,10 +38,10 @@ SELECT_CARRIERS = text(
     """
 )
 
-HOLDS = HoldSqlStatements("shipments")
+HOLDS = HoldLookupSql("shipments")
 
 
-class PostgresShippingQueries(ParticipantQueries):
+class PostgresShippingQueries(AuditTrailAndHoldQueries):
     """Read-only PostgreSQL queries for shipments, carriers and the history of each transaction's booking."""
 
     def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:

@@ -9,7 +9,7 @@ from sqlalchemy import text
 from dockyard_contracts.events.v1 import events_pb2
 from libs.messaging.event_envelopes import OutgoingEvent
 from libs.messaging.outbox import Outbox
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.batch_sql import RowLockingQuery, date_arrays, integer_arrays, text_arrays, timestamp_arrays
 from libs.runtime.clock import IdGenerator
@@ -256,7 +256,9 @@ class PostgresShippingRepository:
 class ShippingUnitOfWork(PostgresUnitOfWork):
     """Unit of work that groups changes to carriers, shipments and outbox events in one database transaction."""
 
-    def __init__(self, connection: Connection, barrier: Barrier, wait_for_locks: bool, ids: IdGenerator) -> None:
+    def __init__(
+        self, connection: Connection, barrier: IdempotencyBarrier, wait_for_locks: bool, ids: IdGenerator
+    ) -> None:
         super().__init__(connection, barrier)
         self.shipping = PostgresShippingRepository(connection, self.outbox, ids, wait_for_locks=wait_for_locks)
 

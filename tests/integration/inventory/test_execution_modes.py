@@ -257,8 +257,8 @@ async def test_effect_is_active_until_compensated(inventory: InventoryApiClients
 
 async def test_the_trail_of_a_rejection(inventory: InventoryApiClients) -> None:
     await execute_batch(inventory, build_command("t1", DO, RESERVE, sku="rope"), build_command("t2", CONFIRM, RESERVE))
-    assert await get_trail(inventory) == (["stock held: rejected (out-of-stock)"], [])
-    assert await get_trail(inventory, "t2") == (["deduction confirmed: rejected (hold-not-found)"], [])
+    assert await get_trail(inventory) == (["request rejected: out-of-stock"], [])
+    assert await get_trail(inventory, "t2") == (["confirmation rejected: hold-not-found"], [])
 
 
 async def test_trail_requires_a_valid_transaction_id(inventory: InventoryApiClients) -> None:

@@ -147,5 +147,5 @@ async def test_default_output_is_a_table(cli: TransactionCliRunner) -> None:
     retried = (await cli.run("retry", "o1", *AUDIT_ARGS)).stdout
     assert "the bank was down" in retried
     assert "resumed" in retried
-    assert "waiting for" in (await cli.run("show", "o1")).stdout
+    assert "reason or next step" in (await cli.run("show", "o1")).stdout
     assert "olga" in (await cli.run("actions")).stdout

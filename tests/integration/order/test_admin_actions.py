@@ -167,7 +167,7 @@ async def test_retry_resumes_a_parked_checkout(admin: AdminActionHarness) -> Non
         await admin.wait_until_finished("o1")
     assert admin.participant.calls == ["undo charge o1", "undo deduct-stock o1"]
     assert await admin.orders.status("o1") == "rejected no-capacity"
-    assert (await admin.get_transaction("o1")).reason == "undone"
+    assert (await admin.get_transaction("o1")).reason == "compensated"
 
 
 async def test_skipped_step_is_not_sent(admin: AdminActionHarness) -> None:
@@ -505,7 +505,7 @@ async def test_compensate_racing_the_coordinator_has_one_outcome(admin: AdminAct
         if outcome == "aborted":
             assert await admin.orders.status(order_id) == "rejected compensated-by-operator"
             assert not operations & {"confirm"}
-            assert (await admin.get_transaction(order_id)).reason == "undone"
+            assert (await admin.get_transaction(order_id)).reason == "compensated"
         else:
             assert outcome in {"order-confirmed", "already-ended"}
             assert await admin.orders.status(order_id) == "confirmed"

@@ -29,7 +29,7 @@ REJECT_ENTRIES: tuple[AnyLogEntry, ...] = (
     Started(),
     UndoDecided("charge", "card-declined", "insufficient funds"),
     UndoDone("place-order", {}),
-    Ended("undone"),
+    Ended("compensated"),
 )
 
 

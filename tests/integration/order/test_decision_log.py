@@ -252,7 +252,7 @@ async def test_resolve_before_the_decision_compensates_the_checkout(
         orders, **{"do_book_shipment" if stage == "last-hold" else "do_confirm_order": resolve_order}
     ) as participant:
         await orders.place("o1", coordination)
-        assert await wait_for_saga_outcome(orders, "o1") == "ended undone"
+        assert await wait_for_saga_outcome(orders, "o1") == "ended compensated"
     assert outcomes == [CANCEL]
     assert set(participant.calls) & CONFIRMS == set()
     assert set(participant.calls) >= UNDOS
@@ -280,6 +280,6 @@ async def test_order_aborted_during_a_coordinator_outage_is_compensated_later(
     await orders.place("o1", coordination)
     assert await resolve(orders, "o1") == [CANCEL]
     async with run_executor(orders) as participant:
-        assert await wait_for_saga_outcome(orders, "o1") == "ended undone"
+        assert await wait_for_saga_outcome(orders, "o1") == "ended compensated"
     assert set(participant.calls) & CONFIRMS == set()
     assert await orders.status("o1") == "rejected hold-expired"

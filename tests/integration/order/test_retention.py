@@ -145,7 +145,7 @@ async def test_order_is_finished_when_decided_and_no_saga_is_active(orders: Orde
         await append_log(orders, name, Ended("confirmed"))
     await orders.place("rejected", ORCHESTRATED)
     await orders.execute(CloseUnconfirmedOrder("rejected", "card-declined", "", NOON))
-    await append_log(orders, "rejected", Ended("undone"))
+    await append_log(orders, "rejected", Ended("compensated"))
     await place_and_confirm(orders, "choreographed", CHOREOGRAPHED)
     await orders.place("running", CHOREOGRAPHED)
     await orders.cancel("cancelling")

@@ -79,7 +79,7 @@ class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
         await self.gate.wait()
         if self.is_purged:
             return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(purged=True))
-        hold = participant_pb2.HoldInterval(description="money authorised", since_unix_ms=HELD_MS + 1)
+        hold = participant_pb2.HoldInterval(description="funds held on the card", since_unix_ms=HELD_MS + 1)
         return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(holds=[hold]))
 
 
@@ -215,7 +215,7 @@ async def test_timeline_has_participant_events_and_holds_in_every_mode(
     stock, money = timeline["holds"]
     assert (stock["service"], parse_time(stock["since"])) == ("inventory", HELD_AT)
     assert parse_time(stock["until"]) - parse_time(stock["since"]) == timedelta(milliseconds=250)
-    assert (money["service"], money["description"], money["until"]) == ("payment", "money authorised", None)
+    assert (money["service"], money["description"], money["until"]) == ("payment", "funds held on the card", None)
 
 
 @pytest.mark.parametrize(
@@ -355,7 +355,7 @@ async def test_rest_and_grpc_return_the_same_timeline(harness: TimelineHarness) 
         (item["service"], item["description"], item["step"], item["attempt"], item["kind"]) for item in rest["entries"]
     ]
     assert [(item.service, item.description, item.HasField("until")) for item in response.holds] == [
-        ("inventory", "stock held", True), ("payment", "money authorised", False),
+        ("inventory", "stock held", True), ("payment", "funds held on the card", False),
     ]  # fmt: skip
 
 

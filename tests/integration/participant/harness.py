@@ -14,7 +14,7 @@ from libs.participant.commands import IdempotentCommand
 from libs.participant.hold_resolver import ExpiredHoldResolver
 from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
 from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import ParticipantQueries
+from libs.participant.queries import AuditTrailAndHoldQueries
 from libs.participant.service_assembly import EventHandler, ParticipantResources
 from libs.participant.transaction_outcome import TransactionOutcome
 from libs.runtime.clock import Clock, IdGenerator, SystemClock
@@ -79,7 +79,7 @@ class ParticipantHarness:
         self,
         resources: ParticipantResources[Any],
         dispatcher: CommandDispatcher[Any, Any],
-        queries: ParticipantQueries,
+        queries: AuditTrailAndHoldQueries,
         checkout_handler: EventHandler,
     ) -> None:
         self.url: str = resources.settings.database_url

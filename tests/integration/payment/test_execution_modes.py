@@ -186,15 +186,18 @@ async def test_the_trail_of_an_authorisation(
     payment: PaymentApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(payment, build_command("t1", DO, mode=mode), build_command("t2", DO, mode=mode))
-    assert await get_trail(payment) == (["card authorised"], [("money authorised", False)])
+    assert await get_trail(payment) == (["card authorised"], [("funds held on the card", False)])
     await execute_batch(payment, build_command("t1", CONFIRM, mode=mode), build_command("t2", UNDO, mode=mode))
-    assert await get_trail(payment) == (["card authorised", "charge captured"], [("money authorised", True)])
-    assert await get_trail(payment, "t2") == (["card authorised", "authorisation voided"], [("money authorised", True)])
+    assert await get_trail(payment) == (["card authorised", "charge captured"], [("funds held on the card", True)])
+    assert await get_trail(payment, "t2") == (
+        ["card authorised", "authorisation voided"],
+        [("funds held on the card", True)],
+    )
 
 
 async def test_the_trail_of_a_rejection(payment: PaymentApiClients) -> None:
     await execute_batch(payment, build_command("t1", DO, "tok_declined", mode=RESERVE))
-    assert await get_trail(payment) == (["card authorised: rejected (card-declined)"], [])
+    assert await get_trail(payment) == (["request rejected: card-declined"], [])
 
 
 async def get_active_effects(payment: PaymentApiClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:

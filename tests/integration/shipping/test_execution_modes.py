@@ -221,8 +221,8 @@ async def test_the_trail_of_a_prepared_booking(shipping: ShippingApiClients) -> 
 
 async def test_the_trail_of_a_rejection(shipping: ShippingApiClients) -> None:
     await execute_batch(shipping, build_command("t1", DO, RESERVE, zone="AQ"), build_command("t2", CONFIRM, RESERVE))
-    assert await get_trail(shipping) == (["shipping slot held: rejected (zone-not-served)"], [])
-    assert await get_trail(shipping, "t2") == (["booking confirmed: rejected (hold-not-found)"], [])
+    assert await get_trail(shipping) == (["request rejected: zone-not-served"], [])
+    assert await get_trail(shipping, "t2") == (["confirmation rejected: hold-not-found"], [])
 
 
 async def test_trail_requires_a_valid_transaction_id(shipping: ShippingApiClients) -> None:

@@ -76,7 +76,7 @@ def test_parked_sagas_and_choreographies_are_counted() -> None:
         choreographies=(ChoreographyStatusRecord("ord_3", "parked", "shipping is unavailable", 60.0),),
     )
     counts = accumulate(records).counts
-    assert (counts["parked"], counts["sagas"], counts["choreographies"]) == (2, 2, 1)
+    assert (counts["parked_orders"], counts["sagas"], counts["choreographies"]) == (2, 2, 1)
 
 
 def test_violations_are_counted_by_coordination_mode() -> None:

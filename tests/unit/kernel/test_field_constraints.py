@@ -75,7 +75,7 @@ def test_empty_oversized_and_control_character_strings_are_rejected(field: str) 
         assert not FIELD_CONSTRAINTS[field].is_valid(text), repr(text)
         with pytest.raises(ValidationError):
             adapter.validate_python(text)
-        with pytest.raises(InvalidRequestError, match=f"{field} must have 1 to") as raised:
+        with pytest.raises(InvalidRequestError, match=f"{field} must be non-empty") as raised:
             validate_field(field, text)
         assert raised.value.fields == {field: FIELD_CONSTRAINTS[field].requirement}
 

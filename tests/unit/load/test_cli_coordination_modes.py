@@ -15,7 +15,7 @@ from dockyard.load.crash_recovery_demo import DemoResult
 from dockyard.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
 from dockyard.local.options import PlatformOptions, with_naive_allowed
 
-RECORD_COUNTS = {"orders": 2, "parked": 0}
+RECORD_COUNTS = {"orders": 2, "parked_orders": 0}
 UNREFUNDED = GuaranteeViolation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "250 EUR not refunded", "naive")
 STOCK_LOST = GuaranteeViolation("G5", "stock-lost", ("lamp",), "7 on hand")
 

@@ -115,7 +115,7 @@ PARKED_AT_REJECT_CANCEL = saga_with_log(
     Parked("stuck"),
 )
 RUNNING_SAGA = saga_with_log(CHECKOUT, *steps_done("place-order", "deduct-stock"))
-FINISHED_SAGA = saga_with_log(CHECKOUT, *COMPENSATING_LOG, Ended("undone"))
+FINISHED_SAGA = saga_with_log(CHECKOUT, *COMPENSATING_LOG, Ended("compensated"))
 
 
 def rejection_code(request: AdminActionRequest, target: SagaActionTarget, order: Order) -> str:

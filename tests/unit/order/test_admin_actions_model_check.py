@@ -222,7 +222,7 @@ def test_no_admin_action_sequence_leaves_partial_effects(saga: Saga, budget: Fau
     result = AdminActionModelChecker(saga, budget).run()
     print(f"{saga.name}: {result.visited} states, ends {sorted({outcome for outcome, _ in result.end_states})}")
     assert result.visited > 500
-    assert {"completed", "undone", FORCED} <= {outcome for outcome, _ in result.end_states}
+    assert {"completed", "compensated", FORCED} <= {outcome for outcome, _ in result.end_states}
 
 
 def _nothing_outstanding(target: SagaActionTarget, order: Order) -> tuple[str, ...]:

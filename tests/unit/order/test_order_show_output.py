@@ -72,11 +72,11 @@ def test_output_includes_the_trace_id_and_command() -> None:
 def test_holds_show_their_duration_and_whether_they_are_active() -> None:
     since = "2026-01-31T12:00:00.012Z"
     holds = [
-        {"description": "money authorised", "service": "payment", "since": since, "until": None},
+        {"description": "funds held on the card", "service": "payment", "since": since, "until": None},
         {"description": "stock held", "service": "inventory", "since": since, "until": "2026-01-31T12:00:01.262Z"},
     ]
     lines = render(make_timeline(holds=holds))
-    assert ["12", "payment", "money authorised", "5.0 s, still held"] in lines
+    assert ["12", "payment", "funds held on the card", "5.0 s, still held"] in lines
     assert ["12", "inventory", "stock held", "1,250 ms"] in lines
 
 

@@ -84,12 +84,10 @@ def test_events_saga_log_and_trails_are_merged_by_time() -> None:
         StepDone("deduct-stock"),
         StepRejected("charge", "card-declined", "no"),
         UndoDecided("charge", "card-declined", "no"),
-        Ended("undone"),
+        Ended("compensated"),
     )
     stock = TimelineEntry(at(25), "inventory", "stock deducted", "deduct-stock", kind=TimelineEntryKind.EFFECT)
-    card = TimelineEntry(
-        at(35), "payment", "card charged: rejected (card-declined)", "charge", kind=TimelineEntryKind.EFFECT
-    )
+    card = TimelineEntry(at(35), "payment", "request rejected: card-declined", "charge", kind=TimelineEntryKind.EFFECT)
     rejected = OrderRejected("card-declined", "no", at(55))
     timeline = build_timeline(
         make_facts(ORCHESTRATED, rejected, sagas=[checkout]),
@@ -102,21 +100,21 @@ def test_events_saga_log_and_trails_are_merged_by_time() -> None:
         (20, "order", "place-order done", TimelineEntryKind.LOG),
         (25, "inventory", "stock deducted", TimelineEntryKind.EFFECT),
         (30, "inventory", "deduct-stock done", TimelineEntryKind.LOG),
-        (35, "payment", "card charged: rejected (card-declined)", TimelineEntryKind.EFFECT),
+        (35, "payment", "request rejected: card-declined", TimelineEntryKind.EFFECT),
         (40, "payment", "charge rejected: card-declined", TimelineEntryKind.LOG),
         (50, "payment", "compensation started: card-declined", TimelineEntryKind.LOG),
         (55, "order", "OrderRejected", TimelineEntryKind.EVENT),
-        (60, "order", "saga ended: undone", TimelineEntryKind.LOG),
+        (60, "order", "saga ended: compensated", TimelineEntryKind.LOG),
     ]
     assert (timeline.coordination, timeline.state, timeline.waits_for, timeline.waits_since) == (
-        ORCHESTRATED, "undone", "", None,
+        ORCHESTRATED, "compensated", "", None,
     )  # fmt: skip
     assert [entry.detail for entry in timeline.entries if entry.description == "OrderRejected"] == ["card-declined: no"]
 
 
 def test_holds_are_listed_by_start_time() -> None:
     held = HoldInterval("stock held", "inventory", at(12), at(40))
-    authorised = HoldInterval("money authorised", "payment", at(11), None)
+    authorised = HoldInterval("funds held on the card", "payment", at(11), None)
     timeline = build_timeline(
         make_facts(TCC, sagas=[make_saga(TCC, Started())]),
         [ParticipantTimeline([], [held]), ParticipantTimeline([], [authorised])],
@@ -287,7 +285,7 @@ def test_unfinished_choreography_reports_its_blocker(
     ("events", "state"),
     [
         ((OrderConfirmed(at(9)),), "completed"),
-        ((CheckoutAborted("deadline", "too long", at(8)), OrderRejected("deadline", "too long", at(9))), "undone"),
+        ((CheckoutAborted("deadline", "too long", at(8)), OrderRejected("deadline", "too long", at(9))), "compensated"),
     ],
 )
 def test_finished_choreography_has_no_blocker(events: tuple[OrderEvent, ...], state: str) -> None:

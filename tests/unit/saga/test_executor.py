@@ -154,7 +154,7 @@ async def test_rejection_compensates_in_reverse_order_with_the_reason() -> None:
         assert harness.shop.calls[-3:] == ["o1 confirm.do", "o1 charge.undo", "o1 deduct.undo"]
         reasons = [(context.undo_code, context.undo_message) for context in harness.shop.contexts[-2:]]
         assert reasons == [("sold-out", "none left")] * 2
-        assert harness.stopped[0][1].outcome == "undone"
+        assert harness.stopped[0][1].outcome == "compensated"
 
 
 async def test_pivot_waits_for_a_durable_write_but_other_steps_do_not() -> None:
@@ -270,7 +270,7 @@ async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
         await advance_time(harness.clock, 5, tick_seconds=0.5)
         assert [state.outcome for _, state in harness.stopped] == ["completed"]
         await advance_time(harness.clock, 20, tick_seconds=0.5)
-        assert [state.outcome for _, state in harness.stopped] == ["completed", "undone"]
+        assert [state.outcome for _, state in harness.stopped] == ["completed", "compensated"]
 
 
 @pytest.mark.parametrize("outage_seconds", [0.05, 25])
@@ -312,7 +312,10 @@ async def test_participant_bug_fails_only_its_own_saga() -> None:
     async with running_executor(network=network) as harness:
         harness.start("bad", "good")
         await advance_time(harness.clock, 2)
-        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {"good": "completed", "bad": "undone"}
+        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {
+            "good": "completed",
+            "bad": "compensated",
+        }
 
 
 async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
@@ -437,7 +440,10 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
         assert len(records) == 6, "an outage must be logged only once"
         unavailable = False
         await advance_time(harness.clock, 5.1)
-        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {"o1": "completed", "o2": "undone"}
+        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {
+            "o1": "completed",
+            "o2": "compensated",
+        }
 
 
 async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
@@ -516,7 +522,13 @@ async def test_sagas_over_the_concurrency_limit_wait_before_the_first_step() -> 
         proceed.set()
         await advance_time(harness.clock, SWEEP_INTERVAL_SECONDS)
         outcomes = {saga_id: state.outcome for saga_id, state in harness.stopped}
-        assert outcomes == {"o0": "completed", "o1": "completed", "o2": "completed", "o3": "completed", "o4": "undone"}
+        assert outcomes == {
+            "o0": "completed",
+            "o1": "completed",
+            "o2": "completed",
+            "o3": "completed",
+            "o4": "compensated",
+        }
 
 
 async def test_recovered_saga_in_progress_bypasses_the_concurrency_limit() -> None:
@@ -623,7 +635,7 @@ async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
         await run_until_idle()
         assert "o1 confirm.do" not in harness.shop.calls
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
-        assert harness.stopped[-1][1].outcome == "undone"
+        assert harness.stopped[-1][1].outcome == "compensated"
         assert harness.shop.active_effects("o1", "deduct") == harness.shop.active_effects("o1", "charge") == 0
 
 

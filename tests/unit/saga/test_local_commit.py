@@ -50,7 +50,10 @@ async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
         await run_until_idle()
         assert harness.committer.committed == ["o2"]
         assert harness.shop.active_effects("o1", "deduct") == 0
-        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {"o1": "undone", "o2": "completed"}
+        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {
+            "o1": "compensated",
+            "o2": "completed",
+        }
 
 
 async def test_last_compensation_commits_with_the_end_entry() -> None:
@@ -60,7 +63,7 @@ async def test_last_compensation_commits_with_the_end_entry() -> None:
             harness.start("o1")
             await run_until_idle()
             assert harness.committer.committed == (["o1"] if local_commit else [])
-            assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "undone")]
+            assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "compensated")]
             assert harness.shop.active_effects("o1", "deduct") == 0
             logs.append(await harness.entry_types("o1"))
     assert logs[0] == logs[1]

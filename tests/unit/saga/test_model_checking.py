@@ -92,7 +92,7 @@ def test_invariants_hold_in_every_reachable_state(saga: Saga, budget: FaultBudge
     print(f"{saga.name}: {checker.visited} states, ends {sorted(outcome for outcome, _ in checker.end_states)}")
     assert checker.visited > 500
     outcomes = {outcome for outcome, _ in checker.end_states}
-    assert outcomes >= ({"completed", "undone"} if saga is not PIVOT_FIRST else {"completed"})
+    assert outcomes >= ({"completed", "compensated"} if saga is not PIVOT_FIRST else {"completed"})
     assert ("forced" in outcomes) == bool(budget.forced)
 
 

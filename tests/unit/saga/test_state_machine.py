@@ -118,7 +118,7 @@ def test_rejection_compensates_only_the_earlier_steps() -> None:
     decision = UndoDecided("charge", "card-declined", "insufficient funds")
     assert actions_after(*log) == (WriteLogInstruction(decision),)
     assert actions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
-    assert actions_after(*log, decision, UndoDone("deduct")) == (WriteLogInstruction(Ended("undone")),)
+    assert actions_after(*log, decision, UndoDone("deduct")) == (WriteLogInstruction(Ended("compensated")),)
 
 
 def test_failed_attempt_is_retried_with_backoff() -> None:
@@ -394,7 +394,7 @@ def test_takeover_compensates_steps_after_a_rejected_step() -> None:
     log: SagaLogEntries = [Started(), TakenOver("run_2"), StepRejected("deduct", "already-compensated", "")]
     log.append(UndoDecided("deduct", "already-compensated", ""))
     assert actions_after(*log) == (UndoStepInstruction("charge", 1, 0),)
-    assert actions_after(*log, UndoDone("charge")) == (WriteLogInstruction(Ended("undone")),)
+    assert actions_after(*log, UndoDone("charge")) == (WriteLogInstruction(Ended("compensated")),)
 
 
 def test_saga_cancelled_at_the_start_still_runs_its_first_step() -> None:
@@ -441,7 +441,7 @@ def test_no_compensation_is_sent_for_a_nothing_to_undo_step() -> None:
         StepRejected("deduct", "no", ""),
         UndoDecided("deduct", "no", ""),
     ]
-    assert actions_after(*log, saga=saga) == (WriteLogInstruction(Ended("undone")),)
+    assert actions_after(*log, saga=saga) == (WriteLogInstruction(Ended("compensated")),)
 
 
 def test_saga_without_a_pivot_decides_before_its_first_retriable_step() -> None:

@@ -56,7 +56,7 @@ def test_every_entry_type_maps_to_a_timeline_event() -> None:
             3,
             "no response",
         ),
-        PivotDecided("confirm"): ("pivot decided: confirm", "confirm", 0, "no step is compensated while"),
+        PivotDecided("confirm"): ("pivot reached: confirm", "confirm", 0, "if this step succeeds"),
         UndoDecided("deduct", "out-of-stock", "no lamp"): (
             "compensation started: out-of-stock",
             "deduct",
@@ -131,7 +131,7 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
             "running",
             "confirm (attempt 1) since 2026-03-01T12:00:05.000+00:00: closed",
         ),
-        ((*HELD, Ended("undone")), "undone", ""),
+        ((*HELD, Ended("compensated")), "compensated", ""),
         ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "cannot be fixed")), "forced", ""),
     ],
 )

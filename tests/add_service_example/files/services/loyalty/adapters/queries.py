@@ -7,7 +7,7 @@ from sqlalchemy import text
 from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import HoldSqlStatements, ParticipantQueries
+from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
 from libs.runtime.database import Database
 from services.loyalty.handlers import AWARD_POINTS
 
@@ -26,10 +26,10 @@ TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
 SELECT_BALANCE = text(
     "SELECT coalesce(sum(points), 0)::bigint FROM awards WHERE customer_id = :customer_id AND status = 'awarded'"
 )
-HOLDS = HoldSqlStatements("awards")
+HOLDS = HoldLookupSql("awards")
 
 
-class LoyaltyQueries(ParticipantQueries):
+class LoyaltyQueries(AuditTrailAndHoldQueries):
     """PostgreSQL queries for loyalty point balances and audit trails."""
 
     def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.participant.barrier import Barrier
+from libs.participant.barrier import IdempotencyBarrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.batch_sql import RowLockingQuery, integer_arrays, text_arrays
 from libs.runtime.database_connection import Connection
@@ -62,6 +62,6 @@ class PostgresAwardRepository:
 class LoyaltyUnitOfWork(PostgresUnitOfWork):
     """Unit of work for the loyalty database."""
 
-    def __init__(self, connection: Connection, barrier: Barrier, wait_for_locks: bool) -> None:
+    def __init__(self, connection: Connection, barrier: IdempotencyBarrier, wait_for_locks: bool) -> None:
         super().__init__(connection, barrier)
         self.awards = PostgresAwardRepository(connection, wait_for_locks=wait_for_locks)
