@@ -69,22 +69,23 @@ class LatencyProbeClient:
             await self._send_timed(encode_get(self._host, self._last_path), timings[READ])
             await self._clock.sleep(THINK_TIME_SECONDS)
             order = next(self._orders)
-            self._last_path = await self._send_timed(
+            body = await self._send_timed(
                 encode_post(self._host, "/v1/orders", msgspec.json.encode(order.body), key=order.key), timings[PLACED]
             )
+            self._last_path = f"/v1/orders/{msgspec.json.decode(body)['order_id']}"
             await self._clock.sleep(THINK_TIME_SECONDS)
         return {**timings, CPU: [(self._cpu_seconds() - cpu_before) / len(timings[PLACED])]}
 
     def _cpu_seconds(self) -> float:
         return read_tree_cpu_seconds([self._pid])[self._pid]
 
-    async def _send_timed(self, request: bytes, latencies: list[float]) -> str:
-        """Send a request, record its latency, and return the URL path of the order in the response."""
+    async def _send_timed(self, request: bytes, latencies: list[float]) -> bytes:
+        """Send a request, record its latency, and return the response body."""
         started_at = self._clock.monotonic()
         response = await self._connection.send(request, REQUEST_TIMEOUT_SECONDS)
         latencies.append(self._clock.monotonic() - started_at)
         assert response.status in {200, 202}, response
-        return f"/v1/orders/{msgspec.json.decode(response.body)['order_id']}"
+        return response.body
 
     def close(self) -> None:
         self._connection.close()
