@@ -20,6 +20,8 @@ from libs.telemetry import names
 from libs.telemetry.tracing import child_span
 
 RECONNECT_BACKOFF_MS_MAX = 500
+# The time that one connection attempt may take, including the TLS and HTTP/2 handshakes.
+CONNECT_TIMEOUT_MS = 2_000
 
 R = TypeVar("R")
 
@@ -40,7 +42,8 @@ def create_channel(address: str, certificates: CertificateStore | None = None) -
         *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, grpc_server.PEER_KEEPALIVE_TIMEOUT_MS),
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_BACKOFF_MS_MAX),
-        ("grpc.min_reconnect_backoff_ms", 100),
+        # Despite its name, this option is the connect timeout (MIN_CONNECT_TIMEOUT in gRPC's connection backoff).
+        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS),
         *([("grpc.default_authority", first)] if others else ()),
     ]
     if certificates is None:

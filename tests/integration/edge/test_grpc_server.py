@@ -17,7 +17,9 @@ from grpc_reflection.v1alpha import reflection_pb2
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanKind, StatusCode
 
+from dockyard.drill.fault_proxy import FaultProxy
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from libs.edge import grpc_client
 from libs.edge import grpc_server as server
 from libs.edge.grpc_client import call_unary, create_channel
 from libs.edge.grpc_errors import from_rpc_error
@@ -237,6 +239,25 @@ async def test_channel_reconnects_after_a_server_restart(inventory: FakeInventor
         await second.start()
         await get_product(peer)(Request(sku="lamp"), wait_for_ready=True, timeout=WAIT_TIMEOUT_SECONDS)
         await second.stop(0)
+
+
+async def test_a_handshake_may_take_longer_than_the_reconnect_backoff(
+    inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(grpc_client, "CONNECT_TIMEOUT_MS", int(WAIT_TIMEOUT_SECONDS * 1000))
+    async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
+        proxy = FaultProxy(("127.0.0.1", int(address.rpartition(":")[2])))
+        await proxy.open()
+        await proxy.freeze()
+        try:
+            async with create_channel(f"127.0.0.1:{proxy.port}") as peer, asyncio.TaskGroup() as group:
+                call = group.create_task(fetch_product(peer, "lamp", seconds=WAIT_TIMEOUT_SECONDS))
+                await asyncio.wait([call], timeout=2 * grpc_client.RECONNECT_BACKOFF_MS_MAX / 1000)
+                assert not call.done()
+                await proxy.open()
+            assert call.result().product.sku == "lamp"
+        finally:
+            await proxy.cut()
 
 
 async def test_calls_are_balanced_across_replicas(inventory: FakeInventoryServicer) -> None:
