@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from dockyard.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody
+from dockyard.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody, RetryWindow
 from dockyard.load.http_client import HttpConnection, encode_post
 from dockyard.load.order_generator import GeneratedOrder
 from libs.kernel.errors import InDoubtError, UnavailableError
@@ -14,7 +14,6 @@ from libs.runtime.clock import Clock
 
 # An order normally takes less than a second. After this wait, the client tries the next replica.
 PREFER_WAIT_SECONDS = 2
-ATTEMPTS_MAX = 60
 RETRY_DELAY_SECONDS = 0.1
 
 
@@ -75,8 +74,8 @@ class FailoverLoadClient:
     async def _place_order(self, order: GeneratedOrder, connections: Mapping[str, HttpConnection]) -> None:
         names = [*connections]
         body, started_at, last_error = msgspec.json.encode(order.body), self._clock.monotonic(), ""
-        for attempt in range(ATTEMPTS_MAX):
-            name = names[attempt % len(names)]
+        for attempt in RetryWindow(self._clock).attempts():
+            name = names[(attempt - 1) % len(names)]
             request = encode_post(
                 self._addresses[name][0], "/v1/orders", body, key=order.key, wait_seconds=PREFER_WAIT_SECONDS
             )
@@ -91,7 +90,7 @@ class FailoverLoadClient:
                 and msgspec.json.decode(response.body, type=OrderResponseBody).status != "pending"
             ):
                 latency_seconds = self._clock.monotonic() - started_at
-                self.results.finished.append(OrderTiming(names[0], started_at, latency_seconds, attempt + 1))
+                self.results.finished.append(OrderTiming(names[0], started_at, latency_seconds, attempt))
                 return
             last_error = f"HTTP {response.status}"
             if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:

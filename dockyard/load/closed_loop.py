@@ -1,6 +1,7 @@
 """A closed-loop load generator, in which each client places its next order when the previous one has finished."""
 
 import asyncio
+import itertools
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -14,7 +15,8 @@ from libs.runtime.clock import Clock, IdGenerator
 
 # If the order is still pending after this wait, the client repeats the request with the same idempotency key.
 PREFER_WAIT_SECONDS = 20
-ATTEMPTS_MAX = 60
+# How long a client retries without a successful response. A restart can take a minute on a busy machine.
+OUTAGE_SECONDS_MAX = 120.0
 RETRY_DELAY_SECONDS = 0.25
 NAIVE_NOT_ALLOWED = "naive-not-allowed"
 SUCCESS_STATUSES = frozenset({200, 201, 202})
@@ -69,6 +71,27 @@ class LoadResults:
         return round(latencies[min(int(len(latencies) * quantile), len(latencies) - 1)] * 1000, 1) if latencies else 0.0
 
 
+class RetryWindow:
+    """The period in which a client retries an order. It restarts with each successful response."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._opened_at = clock.monotonic()
+
+    def attempts(self) -> Iterator[int]:
+        """Yield attempt numbers from 1, until `OUTAGE_SECONDS_MAX` have passed since the window (re)started."""
+        return itertools.takewhile(
+            lambda _: self._clock.monotonic() - self._opened_at < OUTAGE_SECONDS_MAX, itertools.count(1)
+        )
+
+    def restart(self) -> None:
+        self._opened_at = self._clock.monotonic()
+
+
+def outage_error() -> InDoubtError:
+    return InDoubtError(f"the order service did not accept the order within {OUTAGE_SECONDS_MAX:.0f} s")
+
+
 async def place_over_http(
     connection: HttpConnection, host: str, order: GeneratedOrder, clock: Clock, *, traced: bool = False
 ) -> FinishedOrderResult:
@@ -76,13 +99,13 @@ async def place_over_http(
 
     Raises:
         OrderTimeoutError: If the order is still pending after its timeout.
-        InDoubtError: If all attempts are used without a final status.
+        InDoubtError: If no attempt succeeds for `OUTAGE_SECONDS_MAX`.
         DockyardError: If the response is an error that cannot be retried.
     """
     body = msgspec.json.encode(order.body)
     request = encode_post(host, "/v1/orders", body, key=order.key, wait_seconds=get_wait_seconds(order), traced=traced)
-    started_at = clock.monotonic()
-    for attempt in range(1, ATTEMPTS_MAX + 1):
+    started_at, window = clock.monotonic(), RetryWindow(clock)
+    for attempt in window.attempts():
         try:
             response = await connection.send(request, PREFER_WAIT_SECONDS + 5)
         except (UnavailableError, InDoubtError):
@@ -94,11 +117,13 @@ async def place_over_http(
             return FinishedOrderResult(order, parsed.order_id, str(parsed.status), parsed.reason, elapsed, attempt)
         if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:
             raise DockyardError(f"HTTP {response.status} {parsed.code}", code=parsed.code)
-        if response.status in SUCCESS_STATUSES and has_timed_out(order, elapsed):
-            raise OrderTimeoutError(parsed.order_id, elapsed)
         if response.status in RETRYABLE_STATUSES:
             await asyncio.sleep(RETRY_DELAY_SECONDS)
-    raise InDoubtError(f"the order has no final status after {ATTEMPTS_MAX} attempts")
+        elif has_timed_out(order, elapsed):
+            raise OrderTimeoutError(parsed.order_id, elapsed)
+        else:
+            window.restart()
+    raise outage_error()
 
 
 async def check_coordination_allowed(host: str, port: int, coordination: str, clock: Clock) -> None:

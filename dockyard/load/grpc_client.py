@@ -5,19 +5,20 @@ from typing import TYPE_CHECKING
 import grpc
 
 from dockyard.load.closed_loop import (
-    ATTEMPTS_MAX,
     PREFER_WAIT_SECONDS,
     RETRY_DELAY_SECONDS,
     FinishedOrderResult,
     OrderTimeoutError,
+    RetryWindow,
     get_wait_seconds,
     has_timed_out,
+    outage_error,
 )
 from dockyard.load.order_generator import GeneratedOrder
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2
 from libs.edge.grpc_errors import from_rpc_error
-from libs.kernel.errors import DockyardError, InDoubtError, OverloadedError, RequestInProgressError, UnavailableError
+from libs.kernel.errors import InDoubtError, OverloadedError, RequestInProgressError, UnavailableError
 from libs.runtime.clock import Clock
 
 if TYPE_CHECKING:
@@ -42,11 +43,11 @@ async def place_over_grpc(
 
     Raises:
         OrderTimeoutError: If the order is still pending after its timeout.
-        DockyardError: If an error cannot be retried, or all attempts are used without a final status.
+        DockyardError: If an error cannot be retried, or no attempt succeeds for `OUTAGE_SECONDS_MAX`.
     """
     request = _build_request(order)
-    started_at = clock.monotonic()
-    for attempt in range(1, ATTEMPTS_MAX + 1):
+    started_at, window = clock.monotonic(), RetryWindow(clock)
+    for attempt in window.attempts():
         try:
             response = await stub.PlaceOrder(request, timeout=PREFER_WAIT_SECONDS + 5)
         except grpc.aio.AioRpcError as rpc_error:
@@ -61,7 +62,8 @@ async def place_over_grpc(
             return FinishedOrderResult(order, response.order.order_id, status, response.order.reason, elapsed, attempt)
         if has_timed_out(order, elapsed):
             raise OrderTimeoutError(response.order.order_id, elapsed)
-    raise DockyardError(f"the order has no final status after {ATTEMPTS_MAX} attempts", code="order-timeout")
+        window.restart()
+    raise outage_error()
 
 
 def _build_request(order: GeneratedOrder) -> order_pb2.PlaceOrderRequest:

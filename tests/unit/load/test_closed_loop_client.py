@@ -7,10 +7,11 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
+from dockyard.load import closed_loop
 from dockyard.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
 from dockyard.load.http_client import HttpConnection
 from dockyard.load.order_generator import UNKNOWN_SKU, CoordinationMode, GeneratedOrder, OrderGenerator, OrderSize
-from libs.kernel.errors import InvalidRequestError
+from libs.kernel.errors import InDoubtError, InvalidRequestError
 from tests.fakes.manual_clock import ManualClock
 
 HOST = "127.0.0.1"
@@ -82,6 +83,29 @@ async def test_orders_of_other_modes_are_polled_until_finished(coordination: Coo
 
     async with stub_order_service(respond_slowly) as port:
         assert await place_order(port, generate_order(coordination), clock) == "confirmed"
+
+
+@pytest.mark.parametrize(("outage_seconds", "survives"), [(90, True), (200, False)])
+async def test_retries_are_limited_by_time_and_not_by_count(
+    outage_seconds: int, survives: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(closed_loop, "RETRY_DELAY_SECONDS", 0)
+    clock = ManualClock()
+    recovers_at = clock.monotonic() + outage_seconds
+
+    def respond(_: bytes) -> StubHttpResponse:
+        clock.advance(0.25)
+        if clock.monotonic() < recovers_at:
+            return 503, {"code": "unavailable"}
+        return 201, {"order_id": "ord_1", "status": "confirmed"}
+
+    async with stub_order_service(respond) as port:
+        placing = place_order(port, generate_order(CoordinationMode.ORCHESTRATED), clock)
+        if survives:
+            assert await placing == "confirmed"
+        else:
+            with pytest.raises(InDoubtError, match="within 120 s"):
+                await placing
 
 
 async def test_naive_not_allowed_error_suggests_allow_naive() -> None:
