@@ -225,7 +225,7 @@ services:
     depends_on:
       order-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
-    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/runtime/readiness_probe.py, "8101"]}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/dockyard/runtime/readiness_probe.py, "8101"]}
     volumes: ["order-secrets:/secrets:ro"]
     networks:
       front:
@@ -255,7 +255,7 @@ services:
     depends_on:
       payment-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
-    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/runtime/readiness_probe.py, "8102"]}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/dockyard/runtime/readiness_probe.py, "8102"]}
     volumes: ["payment-secrets:/secrets:ro"]
     networks:
       front:
@@ -282,7 +282,7 @@ services:
     depends_on:
       inventory-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
-    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/runtime/readiness_probe.py, "8103"]}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/dockyard/runtime/readiness_probe.py, "8103"]}
     volumes: ["inventory-secrets:/secrets:ro"]
     networks:
       front:
@@ -308,7 +308,7 @@ services:
     depends_on:
       shipping-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
-    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/runtime/readiness_probe.py, "8104"]}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/dockyard/runtime/readiness_probe.py, "8104"]}
     volumes: ["shipping-secrets:/secrets:ro"]
     networks:
       front:
@@ -368,7 +368,7 @@ services:
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09:8109"]
     mem_limit: 128m
     depends_on: {psp-schema: {condition: service_completed_successfully}}
-    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/runtime/readiness_probe.py, "8109"]}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, libs/dockyard/runtime/readiness_probe.py, "8109"]}
     volumes: ["psp-secrets:/secrets:ro"]
     networks:
       front:

@@ -37,7 +37,7 @@ COPY --from=runtime /srv /srv
 COPY dockyard /srv/dockyard
 RUN /opt/dockyard/bin/python -m compileall -q /srv/dockyard \
  && /opt/dockyard/bin/python /tmp/register_package.py \
- && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard "$@"\n' > /opt/dockyard/bin/dockyard \
+ && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard_cli "$@"\n' > /opt/dockyard/bin/dockyard \
  && chmod 755 /opt/dockyard/bin/dockyard
 
 # hadolint ignore=DL3006
@@ -62,4 +62,4 @@ FROM bare AS service
 COPY --from=runtime /opt/dockyard /opt/dockyard
 COPY --from=runtime /srv /srv
 USER 65532:65532
-ENTRYPOINT ["python", "-P", "-m", "services"]
+ENTRYPOINT ["python", "-P", "-m", "dockyard"]

@@ -16,19 +16,19 @@ from statistics import median, quantiles
 
 import uvloop
 
-from dockyard.commands.bench import build_target
-from dockyard.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, WARM_UP_SECONDS, BenchmarkTarget
-from dockyard.load.closed_loop import LoadResults, run_closed_loop
-from dockyard.load.order_generator import OrderFailureScenario, OrderGenerator, OrderSize
-from dockyard.load.process_stats import read_tree_cpu_seconds
-from dockyard.load.seed import seed_platform
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.service_config import find_free_offset
-from dockyard.options_and_output import print_result, print_stderr
-from dockyard.tables import ResponsiveTable
-from libs.runtime.clock import SystemClock, random_fraction
-from libs.topology import SERVICE_NAMES
+from dockyard.runtime.clock import SystemClock, random_fraction
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.commands.bench import build_target
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.service_config import find_free_offset
+from dockyard_cli.options_and_output import print_result, print_stderr
+from dockyard_cli.tables import ResponsiveTable
+from shop.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, WARM_UP_SECONDS, BenchmarkTarget
+from shop.load.closed_loop import LoadResults, run_closed_loop
+from shop.load.order_generator import OrderFailureScenario, OrderGenerator, OrderSize
+from shop.load.process_stats import read_tree_cpu_seconds
+from shop.load.seed import seed_platform
 
 # Leaves the default ports free for a platform that the user is running.
 FIRST_OFFSET = 1_000

@@ -6,15 +6,15 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from libs.choreography.event_mapping import get_order_id
-from libs.messaging.event_envelopes import OutgoingEvent
-from libs.messaging.outbox import to_insert_params
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.stream_partitioning import stream_for
-from services.inventory import choreography as inventory
-from services.order import choreography as order
-from services.payment import choreography as payment
-from services.shipping import choreography as shipping
+from dockyard.choreography.event_mapping import get_order_id
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.messaging.outbox import to_insert_params
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.stream_partitioning import stream_for
+from inventory import choreography as inventory
+from order import choreography as order
+from payment import choreography as payment
+from shipping import choreography as shipping
 from tests.redis_namespace import NAMESPACE
 
 PUBLISHER_BY_EVENT: Mapping[str, str] = dict.fromkeys(order.PUBLISHED_EVENTS, "order") | {

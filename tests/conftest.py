@@ -22,14 +22,14 @@ import redis.asyncio as redis_client
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from redis import Redis
 
-from dockyard.local import ports
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.ports import free_port
-from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
-from dockyard.local.service_config import PORT_OFFSET_STEP, find_free_offset
-from libs.runtime.outbound_proxy import no_proxy_with_loopback
-from libs.topology import HOST
+from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
+from dockyard.topology import HOST
+from dockyard_cli.local import ports
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from tests import forked_platform, process_logs, tracing
 from tests.postgres_servers import running_postgres, server_directory
 from tests.temp_databases import TempDatabaseManager

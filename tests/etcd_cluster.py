@@ -9,11 +9,11 @@ from pathlib import Path
 
 import httpx
 
-from dockyard.local.polling import wait_until
-from dockyard.local.ports import free_port
-from dockyard.local.server_executables import find_executables
-from libs.runtime.clock import SystemClock
-from libs.topology import HOST
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import HOST
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.server_executables import find_executables
 
 NODES = 3
 READY_TIMEOUT_SECONDS = 60.0

@@ -16,12 +16,12 @@ from collections.abc import Mapping, Sequence
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform_home import PlatformHomeDirectory
-from dockyard.local.supervisor import Supervisor
-from libs.runtime.clock import SystemClock
-from libs.telemetry.logs import configure_logging
+from dockyard.runtime.clock import SystemClock
+from dockyard.telemetry.logs import configure_logging
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.supervisor import Supervisor
 from tests.forked_service import context
 
 # Python ignores these signals at start-up, and `subprocess` resets them in its children.

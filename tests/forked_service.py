@@ -19,12 +19,12 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from dockyard import run_without_safeguards
-from dockyard.local.polling import wait_until
-from libs.edge import serve
-from libs.runtime import failpoints
-from libs.runtime.clock import SystemClock
-from libs.topology import SERVICE_NAMES
+from dockyard.runtime import failpoints
+from dockyard.runtime.clock import SystemClock
+from dockyard.service import serve
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli import run_without_safeguards
+from dockyard_cli.local.polling import wait_until
 
 READY_TIMEOUT_SECONDS = 60.0
 EXIT_TIMEOUT_SECONDS = 60.0
@@ -32,9 +32,9 @@ EXIT_TIMEOUT_SECONDS = 60.0
 context = multiprocessing.get_context("forkserver")
 context.set_forkserver_preload(
     [
-        *(f"services.{service}.main" for service in SERVICE_NAMES),
+        *(f"{service}.main" for service in SERVICE_NAMES),
         "tests.forked_platform",
-        "dockyard.cli",
+        "dockyard_cli.cli",
         # The services import these lazily.
         "cryptography.hazmat.primitives.asymmetric.rsa",
         "pydantic.v1",
@@ -73,7 +73,7 @@ def _serve(
     descriptor = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(descriptor, 1)
     os.dup2(descriptor, 2)
-    main = import_module(f"services.{service}.main")
+    main = import_module(f"{service}.main")
     set_clock_ahead(clock_offset_seconds)
     threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
     sys.exit(

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from dockyard.local.os_user import server_user
-from dockyard.local.ports import free_port
-from dockyard.local.postgres import (
+from dockyard_cli.local.os_user import server_user
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.postgres import (
     PostgresConfig,
     ensure_accessible,
     find_binaries,

@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
 
-from libs.runtime.migrate import migrate
+from dockyard.db.migrate import migrate
 
 T = TypeVar("T")
 

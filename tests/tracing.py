@@ -13,8 +13,8 @@ from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF, DEFAULT_ON, Sampler, SamplingResult
 
-from libs.telemetry.tracer_provider import DerivedSpanIdGenerator
-from libs.telemetry.tracing import restore_context, use_context
+from dockyard.telemetry.tracer_provider import DerivedSpanIdGenerator
+from dockyard.telemetry.tracing import restore_context, use_context
 
 
 class _SwitchableSpanRecorder(Sampler, SpanProcessor):

@@ -3,8 +3,8 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
 
 
 class ForcedRollbackError(Exception):

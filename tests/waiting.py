@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TypeVar
 
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.polling import wait_until
 
 T = TypeVar("T")
 

@@ -35,7 +35,7 @@ processors:
       # Every coordination mode publishes this event for a rejected order.
       - name: rejected
         type: string_attribute
-        string_attribute: {key: cloudevents.event_type, values: [dockyard.events.v1.OrderRejected]}
+        string_attribute: {key: cloudevents.event_type, values: [shop.events.v1.OrderRejected]}
       # The client forces sampling with the header `tracestate: dockyard=keep`.
       - name: forced
         type: trace_state

@@ -3,18 +3,18 @@
 from collections.abc import Sequence
 from typing import Any
 
-from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import FIELD_CONSTRAINTS, validate_field
-from libs.participant.audit_trail import AuditTrail
-from libs.participant.barrier import BarrierKey, Operation
-from libs.participant.command_dispatcher import CommandDispatcher
-from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.commands import ParticipantCommand
-from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.telemetry.tracing import current_traceparent
-from services.inventory.domain import DeductionLine, Product
-from services.inventory.handlers import (
+from dockyard.errors import InvalidRequestError
+from dockyard.http.page_tokens import decode_page_token, encode_page_token
+from dockyard.participant.audit_trail import AuditTrail
+from dockyard.participant.barrier import BarrierKey, Operation
+from dockyard.participant.command_dispatcher import CommandDispatcher
+from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from dockyard.participant.commands import ParticipantCommand
+from dockyard.participant.idempotency_keys import IdempotencyKeyStore
+from dockyard.telemetry.tracing import current_traceparent
+from dockyard.validation import FIELD_CONSTRAINTS, validate_field
+from inventory.domain import DeductionLine, Product
+from inventory.handlers import (
     CreateProducts,
     InventoryAction,
     InventoryCommandResult,
@@ -23,7 +23,7 @@ from services.inventory.handlers import (
     build_completion_command,
     build_deduct_command,
 )
-from services.inventory.ports import Queries
+from inventory.ports import Queries
 
 # The maximum number of SKUs that one request can look up.
 LOOKUP_SKUS_MAX = 5000

@@ -2,7 +2,7 @@
 
 from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.settings import ParticipantSettings
+from dockyard.runtime.settings import ParticipantSettings
 
 
 class InventorySettings(ParticipantSettings):

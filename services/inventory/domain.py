@@ -6,10 +6,10 @@ from enum import StrEnum
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import InvalidRequestError, RejectedError
-from libs.kernel.field_constraints import validate_field
-from libs.kernel.money import Money
-from libs.participant.barrier import ExecutionMode, Operation
+from dockyard.errors import InvalidRequestError, RejectedError
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.validation import validate_field
+from shop.money import Money
 
 LINES_MAX = 100  # Bounds the number of rows that one command locks.
 QUANTITY_MAX = 10_000

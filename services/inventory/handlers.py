@@ -7,11 +7,11 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import DockyardError, LockTimeoutError, NotFoundError, RejectedError
-from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
-from libs.participant.stored_results import StoredResult, rejection_result
-from services.inventory.domain import (
+from dockyard.errors import DockyardError, LockTimeoutError, NotFoundError, RejectedError
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
+from dockyard.participant.stored_results import StoredResult, rejection_result
+from inventory.domain import (
     INITIAL_MOVEMENTS,
     INITIAL_STATUS,
     TRANSITION_MOVEMENTS,
@@ -23,7 +23,7 @@ from services.inventory.domain import (
     update_listing,
     validate_lines,
 )
-from services.inventory.ports import Deduction, NewDeduction, ProductListing, UnitOfWork
+from inventory.ports import Deduction, NewDeduction, ProductListing, UnitOfWork
 
 DEDUCT_STOCK = "deduct-stock"
 

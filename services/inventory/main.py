@@ -3,25 +3,25 @@
 from functools import partial
 from pathlib import Path
 
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
-from libs.participant.service_assembly import ParticipantDefinition, ParticipantResources
-from libs.participant.stored_results import StoredResult
-from services.inventory.adapters.queries import HOLDS, PostgresInventoryQueries
-from services.inventory.adapters.unit_of_work import InventoryUnitOfWork
-from services.inventory.application import InventoryApplicationService
-from services.inventory.choreography import RULES
-from services.inventory.config import InventorySettings
-from services.inventory.entrypoints.events import COMMAND_BUILDERS
-from services.inventory.entrypoints.grpc import InventoryServicer
-from services.inventory.entrypoints.http import create_router
-from services.inventory.handlers import (
+from dockyard.participant.idempotency_keys import IdempotencyKeyStore
+from dockyard.participant.idempotent_batch_handler import IdempotentBatchHandler
+from dockyard.participant.service_assembly import ParticipantDefinition, ParticipantResources
+from dockyard.participant.stored_results import StoredResult
+from inventory.adapters.queries import HOLDS, PostgresInventoryQueries
+from inventory.adapters.unit_of_work import InventoryUnitOfWork
+from inventory.application import InventoryApplicationService
+from inventory.choreography import RULES
+from inventory.config import InventorySettings
+from inventory.entrypoints.events import COMMAND_BUILDERS
+from inventory.entrypoints.grpc import InventoryServicer
+from inventory.entrypoints.http import create_router
+from inventory.handlers import (
     InventoryCommandResult,
     build_completion_command,
     build_prepared_result,
     handle_batch,
 )
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 

@@ -8,8 +8,8 @@ from typing import Protocol
 
 import msgspec
 
-from libs.participant.audit_trail import AuditTrail
-from services.inventory.domain import DeductionLine, DeductionStatus, Product
+from dockyard.participant.audit_trail import AuditTrail
+from inventory.domain import DeductionLine, DeductionStatus, Product
 
 
 class Deduction(msgspec.Struct, frozen=True):

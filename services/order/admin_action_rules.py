@@ -15,14 +15,14 @@ fetched. See ADR 12.
 from collections.abc import Sequence
 from datetime import datetime
 
-from libs.kernel.errors import ConflictError
-from libs.kernel.field_constraints import validate_field
-from libs.saga.definition import StepKind
-from libs.saga.log import ENDED, PARKED
-from libs.saga.log_entries import ForceClosed, Resumed, Skipped
-from libs.saga.state_machine import SagaPhase, skippable_steps
-from services.order import domain
-from services.order.admin_ports import (
+from dockyard.errors import ConflictError
+from dockyard.saga.definition import StepKind
+from dockyard.saga.log import ENDED, PARKED
+from dockyard.saga.log_entries import ForceClosed, Resumed, Skipped
+from dockyard.saga.state_machine import SagaPhase, skippable_steps
+from dockyard.validation import validate_field
+from order import domain
+from order.admin_ports import (
     AdminActionRequest,
     AdminActionTarget,
     AdminActionType,
@@ -31,7 +31,7 @@ from services.order.admin_ports import (
     SagaActionTarget,
     UncoordinatedActionTarget,
 )
-from services.order.domain import CHOREOGRAPHED, Order, OrderStatus
+from order.domain import CHOREOGRAPHED, Order, OrderStatus
 
 COMPENSATED_BY_OPERATOR = "compensated-by-operator"
 FORCED_CLOSE = "force-closed"

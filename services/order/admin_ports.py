@@ -7,12 +7,12 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Protocol
 
-from libs.kernel.errors import InvalidRequestError
-from libs.saga import timeline
-from libs.saga.definition import Saga, Step
-from libs.saga.log import StoredSaga
-from libs.saga.state_machine import SagaPhase, SagaState, skippable_steps
-from services.order.saga import CANCELLATION, REMOTE_ACTIONS
+from dockyard.errors import InvalidRequestError
+from dockyard.saga import timeline
+from dockyard.saga.definition import Saga, Step
+from dockyard.saga.log import StoredSaga
+from dockyard.saga.state_machine import SagaPhase, SagaState, skippable_steps
+from order.saga import CANCELLATION, REMOTE_ACTIONS
 
 REJECTED = "rejected"
 # The order service itself. Its steps need no evidence, because their state is in this database.

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from opentelemetry import trace
 from opentelemetry.context import get_current
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     IdempotencyKeyReusedError,
     InDoubtError,
     InvalidRequestError,
@@ -16,15 +16,15 @@ from libs.kernel.errors import (
     RequestInProgressError,
     UnavailableError,
 )
-from libs.resilience.admission import AdmissionController
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.envelope_encryption import EnvelopeEncryptor
-from libs.telemetry import names
-from libs.telemetry.tracing import current_traceparent, record_error
-from services.order.domain import NAIVE, Address, Order, OrderLine, OrderStatus, PlaceOrder, validate_place_order
-from services.order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest, RequestOrderCancellation
-from services.order.read_ports import (
+from dockyard.resilience.admission import AdmissionController
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime.envelope_encryption import EnvelopeEncryptor
+from dockyard.telemetry import names
+from dockyard.telemetry.tracing import current_traceparent, record_error
+from order.domain import NAIVE, Address, Order, OrderLine, OrderStatus, PlaceOrder, validate_place_order
+from order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest, RequestOrderCancellation
+from order.read_ports import (
     CatalogueLoader,
     OrderPredicate,
     OrderQueries,

@@ -6,8 +6,8 @@ See docs/coordination.md.
 
 from enum import StrEnum
 
-from libs.choreography.rules import ChoreographyRule, ServiceRules
-from services.order.domain import Order
+from dockyard.choreography.rules import ChoreographyRule, ServiceRules
+from order.domain import Order
 
 RULES = ServiceRules(
     "order",

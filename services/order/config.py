@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from libs.cluster.lease import LEASE_TTL_SECONDS_MAX
-from libs.runtime.envelope_encryption import KEY_PATTERN
-from libs.runtime.settings import RetentionSettings
-from services.order.choreography import DEADLINE_SECONDS
+from dockyard.cluster.lease import LEASE_TTL_SECONDS_MAX
+from dockyard.runtime.envelope_encryption import KEY_PATTERN
+from dockyard.runtime.settings import RetentionSettings
+from order.choreography import DEADLINE_SECONDS
 
 
 class OrderSettings(RetentionSettings):

@@ -15,8 +15,8 @@ from enum import StrEnum
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import ConflictError, InvalidRequestError, RejectedError
-from libs.kernel.money import MINOR_UNITS_MAX, Money, total
+from dockyard.errors import ConflictError, InvalidRequestError, RejectedError
+from shop.money import MINOR_UNITS_MAX, Money, total
 
 LINES_MAX = 100  # Bounds the rows that one order creates in each service.
 QUANTITY_MAX = 10_000  # With MINOR_UNITS_MAX, keeps a total within 64 bits.

@@ -11,8 +11,8 @@ import msgspec
 from msgspec.structs import replace
 from opentelemetry.context import Context
 
-from libs.kernel.errors import DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
-from libs.participant.barrier import (
+from dockyard.errors import DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
+from dockyard.participant.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierVerdict,
@@ -22,10 +22,10 @@ from libs.participant.barrier import (
     KeyReusedVerdict,
     Operation,
 )
-from services.order import domain
-from services.order.choreography import ChoreographyStage, get_stage
-from services.order.domain import Order, PlaceOrder
-from services.order.ports import (
+from order import domain
+from order.choreography import ChoreographyStage, get_stage
+from order.domain import Order, PlaceOrder
+from order.ports import (
     ChoreographyTransition,
     NewChoreography,
     NewSaga,
@@ -33,7 +33,7 @@ from services.order.ports import (
     UnitOfWork,
     UnitOfWorkFactory,
 )
-from services.order.saga import (
+from order.saga import (
     CANCELLATION,
     CHECKOUT_SAGAS,
     CancellationSagaInput,

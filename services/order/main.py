@@ -7,8 +7,59 @@ from pathlib import Path
 import grpc
 from fastapi import APIRouter, FastAPI
 
-from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
-from dockyard_contracts.order.v1 import (
+from dockyard.cluster.lease_store_factory import open_lease_store
+from dockyard.db.backlog_monitor import BacklogMonitor
+from dockyard.db.database import Database
+from dockyard.db.migrate import check_schema
+from dockyard.eventsourcing.rebuild import ProjectionRebuilder
+from dockyard.grpc.server import create_server
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from dockyard.messaging.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
+from dockyard.messaging.dead_letters_http import dead_letter_router
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.relay import OutboxRelay
+from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.resilience.admission_http import add_admission_control
+from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.resilience.rate_limiter import LocalRateLimiter, RateLimiter, open_rate_limiter
+from dockyard.runtime.certificates import get_certificate_store
+from dockyard.runtime.envelope_encryption import EnvelopeEncryptor
+from dockyard.runtime.request_context import Priority
+from dockyard.service.serve import BackgroundTask, ServiceComponents, ServiceDefinition
+from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
+from order.adapters.admin_action_service import PostgresAdminActionService
+from order.adapters.admin_queries import PostgresAdminQueries
+from order.adapters.audit_trail_readers import GrpcAuditTrailReader, GrpcParticipantEffectsReader
+from order.adapters.backlog_queries import BACKLOG_QUERIES, CHECKOUT_BACKLOG, CHECKOUT_POLL_INTERVAL_SECONDS
+from order.adapters.catalogue import ReadThroughCatalogueLoader
+from order.adapters.order_projection import PROJECTION_NAME, apply_events
+from order.adapters.participant_contracts import CONTRACTS
+from order.adapters.product_availability import FallbackAvailabilityReader
+from order.adapters.retention import FinishedOrderLookup, build_purge_tasks
+from order.adapters.timeline_reader import PostgresTimelineReader
+from order.application import OrderApplicationService
+from order.config import OrderSettings
+from order.coordination.choreography_timeouts import ChoreographyTimeoutMonitor
+from order.coordination.decision_log import OrderDecisionLog
+from order.entrypoints import http, http_admin, http_products, http_projections
+from order.entrypoints.grpc import OrderServicer
+from order.entrypoints.grpc_admin import TransactionAdminServicer
+from order.entrypoints.grpc_coordinator import TransactionOutcomeServicer
+from order.entrypoints.grpc_products import ProductServicer
+from order.entrypoints.grpc_projections import ProjectionRebuildServicer
+from order.saga import SAGAS
+from order.wiring import (
+    CheckoutCoordinators,
+    CommitListener,
+    OrderCoreComponents,
+    OrderProgressListeners,
+    build_commit_listener,
+    build_consumers,
+    build_relay_listener,
+)
+from shop.order.v1 import (
     admin_pb2,
     admin_pb2_grpc,
     order_pb2,
@@ -17,57 +68,6 @@ from dockyard_contracts.order.v1 import (
     products_pb2_grpc,
     projections_pb2,
     projections_pb2_grpc,
-)
-from libs.cluster.lease_store_factory import open_lease_store
-from libs.edge.certificates import get_certificate_store
-from libs.edge.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
-from libs.edge.dead_letters_http import dead_letter_router
-from libs.edge.grpc_server import create_server
-from libs.edge.http_app import create_admin_app, create_app
-from libs.edge.serve import BackgroundTask, ServiceComponents, ServiceDefinition
-from libs.eventsourcing.rebuild import ProjectionRebuilder
-from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import OutboxRelay
-from libs.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
-from libs.resilience.admission_http import add_admission_control
-from libs.resilience.gcra import RateLimitPolicy
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, open_rate_limiter
-from libs.runtime.backlog_monitor import BacklogMonitor
-from libs.runtime.database import Database
-from libs.runtime.envelope_encryption import EnvelopeEncryptor
-from libs.runtime.migrate import check_schema
-from libs.runtime.request_context import Priority
-from services.order.adapters.admin_action_service import PostgresAdminActionService
-from services.order.adapters.admin_queries import PostgresAdminQueries
-from services.order.adapters.audit_trail_readers import GrpcAuditTrailReader, GrpcParticipantEffectsReader
-from services.order.adapters.backlog_queries import BACKLOG_QUERIES, CHECKOUT_BACKLOG, CHECKOUT_POLL_INTERVAL_SECONDS
-from services.order.adapters.catalogue import ReadThroughCatalogueLoader
-from services.order.adapters.order_projection import PROJECTION_NAME, apply_events
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.adapters.product_availability import FallbackAvailabilityReader
-from services.order.adapters.retention import FinishedOrderLookup, build_purge_tasks
-from services.order.adapters.timeline_reader import PostgresTimelineReader
-from services.order.application import OrderApplicationService
-from services.order.config import OrderSettings
-from services.order.coordination.choreography_timeouts import ChoreographyTimeoutMonitor
-from services.order.coordination.decision_log import OrderDecisionLog
-from services.order.entrypoints import http, http_admin, http_products, http_projections
-from services.order.entrypoints.grpc import OrderServicer
-from services.order.entrypoints.grpc_admin import TransactionAdminServicer
-from services.order.entrypoints.grpc_coordinator import TransactionOutcomeServicer
-from services.order.entrypoints.grpc_products import ProductServicer
-from services.order.entrypoints.grpc_projections import ProjectionRebuildServicer
-from services.order.saga import SAGAS
-from services.order.wiring import (
-    CheckoutCoordinators,
-    CommitListener,
-    OrderCoreComponents,
-    OrderProgressListeners,
-    build_commit_listener,
-    build_consumers,
-    build_relay_listener,
 )
 
 MIGRATIONS = Path(__file__).parent / "migrations"

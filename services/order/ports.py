@@ -11,12 +11,12 @@ from typing import Any, Protocol
 import msgspec
 from opentelemetry.context import Context
 
-from libs.kernel.money import Money
-from libs.participant.barrier import IdempotencyBarrier
-from libs.saga.log import LogAppendRequest
-from services.order.choreography import ChoreographyStage
-from services.order.domain import Order, OrderEvent
-from services.order.saga import CancellationSagaInput, CheckoutSagaInput
+from dockyard.participant.barrier import IdempotencyBarrier
+from dockyard.saga.log import LogAppendRequest
+from order.choreography import ChoreographyStage
+from order.domain import Order, OrderEvent
+from order.saga import CancellationSagaInput, CheckoutSagaInput
+from shop.money import Money
 
 
 class OrderStreamAppend(msgspec.Struct, frozen=True):

@@ -12,10 +12,10 @@ from typing import Protocol
 
 import msgspec
 
-from libs.eventsourcing.position import START_POSITION
-from libs.eventsourcing.store import RecordedEvent
-from libs.kernel.money import Money
-from services.order.domain import Address, Order, PricedLine
+from dockyard.eventsourcing.position import START_POSITION
+from dockyard.eventsourcing.store import RecordedEvent
+from order.domain import Address, Order, PricedLine
+from shop.money import Money
 
 OrderPredicate = Callable[[Order], bool]
 

@@ -8,12 +8,12 @@ from collections.abc import Mapping
 
 import msgspec
 
-from libs.kernel.money import Money
-from libs.saga.definition import CommandFactory, RetryPolicy, Saga, SagaCommand, Step, StepKind
-from libs.saga.remote_action import RemoteAction
-from libs.saga.tcc import build_tcc_saga
-from libs.saga.two_phase_commit import build_two_phase_saga
-from services.order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Order, OrderLine
+from dockyard.saga.definition import CommandFactory, RetryPolicy, Saga, SagaCommand, Step, StepKind
+from dockyard.saga.remote_action import RemoteAction
+from dockyard.saga.tcc import build_tcc_saga
+from dockyard.saga.two_phase_commit import build_two_phase_saga
+from order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Order, OrderLine
+from shop.money import Money
 
 # For steps that must succeed. A reachable participant may fail for more than a minute before the saga is parked.
 LONG_RETRY = RetryPolicy(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)

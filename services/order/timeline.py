@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from libs.saga import timeline
-from libs.saga.log import StoredSaga
-from services.order.choreography import COMPENSATION_EVENTS, CONSUMED_EVENTS, ChoreographyStage
-from services.order.domain import (
+from dockyard.saga import timeline
+from dockyard.saga.log import StoredSaga
+from order.choreography import COMPENSATION_EVENTS, CONSUMED_EVENTS, ChoreographyStage
+from order.domain import (
     ABANDONED_AFTER_SECONDS,
     EVENT_NAMES,
     NAIVE,
@@ -23,8 +23,8 @@ from services.order.domain import (
     OrderShipped,
     OrderStatus,
 )
-from services.order.read_ports import OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
-from services.order.saga import SAGAS
+from order.read_ports import OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
+from order.saga import SAGAS
 
 FULFILLED_STATUSES = frozenset({OrderStatus.CONFIRMED, OrderStatus.SHIPPED})
 # These entries carry the time of the query, not the time of an event.

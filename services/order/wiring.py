@@ -3,48 +3,48 @@
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from libs.cluster.lease_store import LeaseStore
-from libs.cluster.membership import ClusterMembership
-from libs.edge.serve import BackgroundTask
-from libs.eventsourcing.projection import Projector
-from libs.kernel.errors import DockyardError
-from libs.messaging.consumer import Consumer
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import OutboxRelay
-from libs.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
-from libs.resilience.admission import AdmissionController
-from libs.resilience.backpressure import Backpressure
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime import lag_registry
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.cohort_scheduler import CohortScheduler
-from libs.runtime.database import Database
-from libs.saga.executor import SagaExecutor
-from libs.saga.postgres_log import PostgresSagaLog
-from libs.saga.remote_participant import RemoteParticipant, create_remote_participant
-from libs.saga.step_invoker import SagaParticipant
-from libs.telemetry.tracing import restore_context, use_context
-from services.order.adapters import order_projection
-from services.order.adapters.backlog_queries import LAG_SECONDS_MAX
-from services.order.adapters.order_metrics import record_order_metrics
-from services.order.adapters.order_subscriptions import CrossReplicaOrderNotifier, OrderSubscriptionRegistry
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.adapters.queries import PostgresOrderQueries
-from services.order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
-from services.order.config import OrderSettings
-from services.order.coordination.local_commit import SagaFinalStepCommitter
-from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.coordination.naive_checkout import NaiveCheckoutRunner
-from services.order.domain import CHOREOGRAPHED, NAIVE, Order, OrderStatus
-from services.order.entrypoints.event_handlers import (
+from dockyard.cluster.lease_store import LeaseStore
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.db.database import Database
+from dockyard.errors import DockyardError
+from dockyard.eventsourcing.projection import Projector
+from dockyard.messaging.consumer import Consumer
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.relay import OutboxRelay
+from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.backpressure import Backpressure
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime import lag_registry
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.runtime.cohort_scheduler import CohortScheduler
+from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.postgres_log import PostgresSagaLog
+from dockyard.saga.remote_participant import RemoteParticipant, create_remote_participant
+from dockyard.saga.step_invoker import SagaParticipant
+from dockyard.service.serve import BackgroundTask
+from dockyard.telemetry.tracing import restore_context, use_context
+from order.adapters import order_projection
+from order.adapters.backlog_queries import LAG_SECONDS_MAX
+from order.adapters.order_metrics import record_order_metrics
+from order.adapters.order_subscriptions import CrossReplicaOrderNotifier, OrderSubscriptionRegistry
+from order.adapters.participant_contracts import CONTRACTS
+from order.adapters.queries import PostgresOrderQueries
+from order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
+from order.config import OrderSettings
+from order.coordination.local_commit import SagaFinalStepCommitter
+from order.coordination.local_participant import LocalOrderParticipant
+from order.coordination.naive_checkout import NaiveCheckoutRunner
+from order.domain import CHOREOGRAPHED, NAIVE, Order, OrderStatus
+from order.entrypoints.event_handlers import (
     CHECKOUT_EVENT_TYPES,
     CheckoutEventHandler,
     ProductEventHandler,
     ShipmentEventHandler,
 )
-from services.order.handlers import OrderCommand, OrderCommandHandlers, OrderWriteResult, PlaceOrderRequest
-from services.order.saga import CHECKOUT_SAGAS, INPUT_TYPES, SAGAS
+from order.handlers import OrderCommand, OrderCommandHandlers, OrderWriteResult, PlaceOrderRequest
+from order.saga import CHECKOUT_SAGAS, INPUT_TYPES, SAGAS
 
 CommitListener = Callable[[CommittedChanges], None]
 

@@ -1,24 +1,24 @@
 """Application layer of the payment service: the use cases shared by the REST and gRPC APIs."""
 
-from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.kernel.field_constraints import validate_field
-from libs.kernel.money import Money
-from libs.participant.audit_trail import AuditTrail
-from libs.participant.barrier import ExecutionMode
-from libs.participant.command_dispatcher import CommandDispatcher
-from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.runtime.clock import Clock
-from services.payment.commands import (
+from dockyard.http.page_tokens import decode_page_token, encode_page_token
+from dockyard.participant.audit_trail import AuditTrail
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.command_dispatcher import CommandDispatcher
+from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from dockyard.participant.idempotency_keys import IdempotencyKeyStore
+from dockyard.runtime.clock import Clock
+from dockyard.validation import validate_field
+from payment.commands import (
     BeginCommand,
     build_capture_command,
     build_charge_command,
     build_open_account_command,
     build_refund_command,
 )
-from services.payment.domain import CHARGE, Payment, PaymentStatus, new_payment
-from services.payment.handlers import PaymentCommandResult
-from services.payment.ports import Account, LedgerPosting, Queries
+from payment.domain import CHARGE, Payment, PaymentStatus, new_payment
+from payment.handlers import PaymentCommandResult
+from payment.ports import Account, LedgerPosting, Queries
+from shop.money import Money
 
 
 class PaymentApplicationService:

@@ -2,10 +2,10 @@
 
 import msgspec
 
-from libs.kernel.errors import InvalidRequestError
-from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import build_claim_request
-from services.payment.domain import CHARGE, Payment, ProviderVerdict, validate_payment
+from dockyard.errors import InvalidRequestError
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import build_claim_request
+from payment.domain import CHARGE, Payment, ProviderVerdict, validate_payment
 
 
 class BeginCharge(msgspec.Struct, frozen=True):

@@ -3,8 +3,8 @@
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.envelope_encryption import KEY_PATTERN
-from libs.runtime.settings import ParticipantSettings
+from dockyard.runtime.envelope_encryption import KEY_PATTERN
+from dockyard.runtime.settings import ParticipantSettings
 
 
 class PaymentSettings(ParticipantSettings):

@@ -8,10 +8,10 @@ from enum import Enum, StrEnum, auto
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import InvalidRequestError, RejectedError
-from libs.kernel.field_constraints import validate_field
-from libs.kernel.money import Money
-from libs.participant.barrier import Operation
+from dockyard.errors import InvalidRequestError, RejectedError
+from dockyard.participant.barrier import Operation
+from dockyard.validation import validate_field
+from shop.money import Money
 
 MERCHANT_ACCOUNT = "merchant"
 CHARGE = "charge"

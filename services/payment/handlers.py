@@ -12,14 +12,19 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import DockyardError, RejectedError
-from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, BarrierVerdict, FirstAttemptVerdict, InProgressVerdict
-from libs.participant.commands import batch_key
-from libs.participant.stored_results import StoredResult, rejection_result, result_from_claim, should_store, to_outcome
-from libs.participant.unit_of_work import UnitOfWorkFactory
-from services.payment import domain
-from services.payment.commands import (
+from dockyard.errors import DockyardError, RejectedError
+from dockyard.participant.barrier import BarrierKey, BarrierVerdict, FirstAttemptVerdict, InProgressVerdict
+from dockyard.participant.commands import batch_key
+from dockyard.participant.stored_results import (
+    StoredResult,
+    rejection_result,
+    result_from_claim,
+    should_store,
+    to_outcome,
+)
+from dockyard.participant.unit_of_work import UnitOfWorkFactory
+from payment import domain
+from payment.commands import (
     BeginCapture,
     BeginCharge,
     BeginCommand,
@@ -32,7 +37,7 @@ from services.payment.commands import (
     SettleVoid,
     settle_key,
 )
-from services.payment.domain import (
+from payment.domain import (
     ChargeDecline,
     LedgerEntry,
     OutcomeWithoutProviderCall,
@@ -40,7 +45,8 @@ from services.payment.domain import (
     PaymentStatus,
     PaymentTransitionDecision,
 )
-from services.payment.ports import NewPayment, UnitOfWork
+from payment.ports import NewPayment, UnitOfWork
+from shop.money import Money
 
 
 class PaymentCommandResult(msgspec.Struct, frozen=True):

@@ -3,24 +3,24 @@
 from functools import partial
 from pathlib import Path
 
-from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.participant.command_dispatcher import CommandDispatcher
-from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.participant.service_assembly import ParticipantDefinition, ParticipantResources
-from services.payment.adapters.payment_provider import BREAKER_CONFIG, HttpPaymentProvider
-from services.payment.adapters.queries import BACKLOG_QUERIES, PostgresPaymentQueries
-from services.payment.adapters.unit_of_work import PaymentUnitOfWork
-from services.payment.application import PaymentApplicationService
-from services.payment.commands import build_completion_command
-from services.payment.config import PaymentSettings
-from services.payment.entrypoints.events import CheckoutEventHandler, create_command_builders
-from services.payment.entrypoints.grpc import PaymentServicer
-from services.payment.entrypoints.http import create_router
-from services.payment.handlers import PaymentCommandHandlers, build_prepared_result, prepare
-from services.payment.payment_flow import PaymentCommandExecutor
-from services.payment.payment_worker import PaymentWorkerPool
-from services.payment.ports import PaymentProvider
-from services.payment.two_phase_commit import TwoPhaseChargeParticipant
+from dockyard.participant.command_dispatcher import CommandDispatcher
+from dockyard.participant.idempotency_keys import IdempotencyKeyStore
+from dockyard.participant.service_assembly import ParticipantDefinition, ParticipantResources
+from payment.adapters.payment_provider import BREAKER_CONFIG, HttpPaymentProvider
+from payment.adapters.queries import BACKLOG_QUERIES, PostgresPaymentQueries
+from payment.adapters.unit_of_work import PaymentUnitOfWork
+from payment.application import PaymentApplicationService
+from payment.commands import build_completion_command
+from payment.config import PaymentSettings
+from payment.entrypoints.events import CheckoutEventHandler, create_command_builders
+from payment.entrypoints.grpc import PaymentServicer
+from payment.entrypoints.http import create_router
+from payment.handlers import PaymentCommandHandlers, build_prepared_result, prepare
+from payment.payment_flow import PaymentCommandExecutor
+from payment.payment_worker import PaymentWorkerPool
+from payment.ports import PaymentProvider
+from payment.two_phase_commit import TwoPhaseChargeParticipant
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 

@@ -13,19 +13,19 @@ from typing import TypeVar
 from msgspec.structs import replace
 from opentelemetry.trace import Span, SpanKind
 
-from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from libs.participant.barrier import Operation
-from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.commands import batch_key
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock
-from libs.runtime.failpoints import declare, failpoint
-from libs.runtime.request_context import current_request, use_request_context
-from libs.runtime.single_flight import SingleFlight
-from libs.telemetry import names
-from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import child_span
-from services.payment.commands import (
+from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.participant.barrier import Operation
+from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from dockyard.participant.commands import batch_key
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.request_context import current_request, use_request_context
+from dockyard.runtime.single_flight import SingleFlight
+from dockyard.telemetry import names
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import child_span
+from payment.commands import (
     BeginCapture,
     BeginCharge,
     BeginCommand,
@@ -41,9 +41,9 @@ from services.payment.commands import (
     build_refund_command,
     settle_key,
 )
-from services.payment.domain import ChargeDecline, Payment, PaymentStatus, ProviderVerdict, pending_operation
-from services.payment.handlers import NeedsProviderCallOutcome, PaymentCommandHandlers, PaymentCommandResult
-from services.payment.ports import ManualActionRequiredError, PaymentProvider, UnfinishedPaymentQueries
+from payment.domain import ChargeDecline, Payment, PaymentStatus, ProviderVerdict, pending_operation
+from payment.handlers import NeedsProviderCallOutcome, PaymentCommandHandlers, PaymentCommandResult
+from payment.ports import ManualActionRequiredError, PaymentProvider, UnfinishedPaymentQueries
 
 # The deadline for one call to the provider, with its retries. A repeated command joins the call in flight.
 PROVIDER_CALL_TIMEOUT_SECONDS = 8.0

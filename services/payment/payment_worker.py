@@ -7,10 +7,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from libs.runtime.clock import Clock
-from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import restore_context, use_context
-from services.payment.domain import Payment
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import restore_context, use_context
+from payment.domain import Payment
 
 # A queued payment takes about 500 bytes. Payments that do not fit are left to the recovery task.
 QUEUE_SIZE_MAX = 4096

@@ -9,12 +9,12 @@ from typing import Protocol
 
 import msgspec
 
-from libs.choreography.event_mapping import RuleMatch
-from libs.kernel.errors import InDoubtError, RejectedError
-from libs.kernel.money import Money
-from libs.participant.audit_trail import AuditTrail
-from libs.participant.barrier import BarrierKey, IdempotencyBarrier
-from services.payment.domain import LedgerEntry, Payment, ProviderVerdict
+from dockyard.choreography.event_mapping import RuleMatch
+from dockyard.errors import InDoubtError, RejectedError
+from dockyard.participant.audit_trail import AuditTrail
+from dockyard.participant.barrier import BarrierKey, IdempotencyBarrier
+from payment.domain import LedgerEntry, Payment, ProviderVerdict
+from shop.money import Money
 
 
 class ManualActionRequiredError(InDoubtError):

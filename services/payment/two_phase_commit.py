@@ -3,13 +3,13 @@
 See docs/coordination.md.
 """
 
-from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.participant.command_options import CommandOptions
-from libs.participant.prepare_manager import TwoPhasePrepareManager
-from libs.resilience.deadline import Deadline
-from services.payment.commands import BeginCommand
-from services.payment.handlers import PaymentCommandResult
-from services.payment.payment_flow import PaymentCommandExecutor
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.prepare_manager import TwoPhasePrepareManager
+from dockyard.resilience.deadline import Deadline
+from payment.commands import BeginCommand
+from payment.handlers import PaymentCommandResult
+from payment.payment_flow import PaymentCommandExecutor
 
 
 class TwoPhaseChargeParticipant:

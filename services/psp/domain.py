@@ -6,7 +6,7 @@ from enum import StrEnum
 
 import msgspec
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     IdempotencyKeyReusedError,
     InvalidRequestError,

@@ -5,15 +5,15 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-from libs.edge.http_app import create_admin_app, create_app
-from libs.edge.serve import ServiceComponents, ServiceDefinition
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.database import Database
-from libs.runtime.migrate import check_schema
-from services.psp.adapters.postgres import PostgresChargeRepository
-from services.psp.config import PspSettings
-from services.psp.entrypoints.http import DatabaseWriteBatchers, SimulatedProvider, create_router
+from dockyard.db.database import Database
+from dockyard.db.migrate import check_schema
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.service.serve import ServiceComponents, ServiceDefinition
+from psp.adapters.postgres import PostgresChargeRepository
+from psp.config import PspSettings
+from psp.entrypoints.http import DatabaseWriteBatchers, SimulatedProvider, create_router
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 # Uvicorn logs this error when a connection is dropped without a response. The simulator does that on purpose.

@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from services.psp.domain import Charge
+from psp.domain import Charge
 
 
 class Queries(Protocol):

@@ -4,19 +4,19 @@ from collections.abc import Sequence
 
 import msgspec
 
-from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import validate_field
-from libs.participant.audit_trail import AuditTrail
-from libs.participant.barrier import BarrierKey, Operation
-from libs.participant.command_dispatcher import CommandDispatcher
-from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.commands import ParticipantCommand, build_claim_request
-from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.runtime.clock import Clock
-from libs.telemetry.tracing import current_traceparent
-from services.shipping.domain import PARCELS_PER_DAY_MAX, Address, CarrierZoneCapacity
-from services.shipping.handlers import (
+from dockyard.errors import InvalidRequestError
+from dockyard.http.page_tokens import decode_page_token, encode_page_token
+from dockyard.participant.audit_trail import AuditTrail
+from dockyard.participant.barrier import BarrierKey, Operation
+from dockyard.participant.command_dispatcher import CommandDispatcher
+from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from dockyard.participant.commands import ParticipantCommand, build_claim_request
+from dockyard.participant.idempotency_keys import IdempotencyKeyStore
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry.tracing import current_traceparent
+from dockyard.validation import validate_field
+from shipping.domain import PARCELS_PER_DAY_MAX, Address, CarrierZoneCapacity
+from shipping.handlers import (
     BookShipment,
     CreateCarrier,
     DispatchShipment,
@@ -25,7 +25,7 @@ from services.shipping.handlers import (
     build_booking_command,
     build_completion_command,
 )
-from services.shipping.ports import Queries, Shipment
+from shipping.ports import Queries, Shipment
 
 ZONES_MAX = 300
 

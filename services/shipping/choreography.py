@@ -1,6 +1,6 @@
 """Choreography rules of the shipping service: the checkout events that it consumes and publishes."""
 
-from libs.choreography.rules import ChoreographyRule, ServiceRules
+from dockyard.choreography.rules import ChoreographyRule, ServiceRules
 
 RULES = ServiceRules(
     "shipping",

@@ -3,7 +3,7 @@
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.settings import ParticipantSettings
+from dockyard.runtime.settings import ParticipantSettings
 
 
 class ShippingSettings(ParticipantSettings):

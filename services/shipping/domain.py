@@ -7,9 +7,9 @@ from enum import StrEnum
 
 import msgspec
 
-from libs.kernel.errors import InvalidRequestError, RejectedError
-from libs.kernel.field_constraints import validate_field
-from libs.participant.barrier import ExecutionMode, Operation
+from dockyard.errors import InvalidRequestError, RejectedError
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.validation import validate_field
 
 PARCELS_MAX = 100
 PARCELS_PER_DAY_MAX = 10**9

@@ -8,11 +8,11 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import ConflictError, DockyardError, LockTimeoutError, NotFoundError, RejectedError
-from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
-from libs.participant.stored_results import StoredResult, rejection_result
-from services.shipping.domain import (
+from dockyard.errors import ConflictError, DockyardError, LockTimeoutError, NotFoundError, RejectedError
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
+from dockyard.participant.stored_results import StoredResult, rejection_result
+from shipping.domain import (
     INITIAL_STATUS,
     Address,
     CapacityKey,
@@ -28,7 +28,7 @@ from services.shipping.domain import (
     validate_address,
     validate_parcels,
 )
-from services.shipping.ports import NewShipment, Shipment, UnitOfWork
+from shipping.ports import NewShipment, Shipment, UnitOfWork
 
 BOOK_SHIPMENT = "book-shipment"
 

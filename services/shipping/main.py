@@ -4,26 +4,26 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
-from libs.participant.service_assembly import EventHandler, ParticipantDefinition, ParticipantResources
-from libs.participant.stored_results import StoredResult
-from services.shipping.adapters.order_confirmed_handler import OrderConfirmedHandler
-from services.shipping.adapters.queries import HOLDS, PostgresShippingQueries
-from services.shipping.adapters.unit_of_work import ShippingUnitOfWork
-from services.shipping.application import ShippingApplicationService
-from services.shipping.choreography import RULES
-from services.shipping.config import ShippingSettings
-from services.shipping.entrypoints.events import create_command_builders
-from services.shipping.entrypoints.grpc import ShippingServicer
-from services.shipping.entrypoints.http import create_router
-from services.shipping.handlers import (
+from dockyard.participant.idempotency_keys import IdempotencyKeyStore
+from dockyard.participant.idempotent_batch_handler import IdempotentBatchHandler
+from dockyard.participant.service_assembly import EventHandler, ParticipantDefinition, ParticipantResources
+from dockyard.participant.stored_results import StoredResult
+from shipping.adapters.order_confirmed_handler import OrderConfirmedHandler
+from shipping.adapters.queries import HOLDS, PostgresShippingQueries
+from shipping.adapters.unit_of_work import ShippingUnitOfWork
+from shipping.application import ShippingApplicationService
+from shipping.choreography import RULES
+from shipping.config import ShippingSettings
+from shipping.entrypoints.events import create_command_builders
+from shipping.entrypoints.grpc import ShippingServicer
+from shipping.entrypoints.http import create_router
+from shipping.handlers import (
     ShippingCommandResult,
     build_completion_command,
     build_prepared_result,
     handle_batch,
 )
+from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 

@@ -9,8 +9,8 @@ from typing import Protocol
 
 import msgspec
 
-from libs.participant.audit_trail import AuditTrail
-from services.shipping.domain import CapacityKey, CarrierCapacitySlot, CarrierZoneCapacity, ShipmentStatus
+from dockyard.participant.audit_trail import AuditTrail
+from shipping.domain import CapacityKey, CarrierCapacitySlot, CarrierZoneCapacity, ShipmentStatus
 
 
 class Shipment(msgspec.Struct, frozen=True):

@@ -27,15 +27,15 @@ def insert_after(path: str, line: str, new: str) -> SourceEdit:
 
 SAGA, PARTICIPANTS = "services/order/saga.py", "services/order/adapters/participant_contracts.py"
 ORDER_RULES, PAYMENT_RULES = "services/order/choreography.py", "services/payment/choreography.py"
-AUDIT_RECORDS, AUDIT_READER = "dockyard/audit/records.py", "dockyard/audit/snapshot_reader.py"
-AUDIT_ORDERS, AUDIT_RULES = "dockyard/audit/order_checks.py", "dockyard/audit/rules.py"
+AUDIT_RECORDS, AUDIT_READER = "services/shop/audit/records.py", "services/shop/audit/snapshot_reader.py"
+AUDIT_ORDERS, AUDIT_RULES = "services/shop/audit/order_checks.py", "services/shop/audit/rules.py"
 G3_RULE_LINE = "    check_g3_points,\n"
 G4_RULE_LINES = "    check_g4_failed_orders_compensated,\n    check_g4_holds_released,\n"
 
 EDITS = (
     # The service and its ports.
     insert_after(
-        "libs/topology.py",
+        "libs/dockyard/topology.py",
         '    _participant("payment", 2, {"psp_url": ("psp", False)}, card_key_setting="card_private_keys"),\n',
         '    _participant("loyalty", 5),\n',
     ),
@@ -71,8 +71,8 @@ BOOK_SHIPMENT = RemoteAction(
     ),
     insert_after(
         PARTICIPANTS,
-        "from dockyard_contracts.kernel.v1 import kernel_pb2\n",
-        "from dockyard_contracts.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc\n",
+        "from shop.kernel.v1 import kernel_pb2\n",
+        "from shop.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc\n",
     ),
     SourceEdit(PARTICIPANTS, "import BookShipment, ChargeCard", "import AwardPoints, BookShipment, ChargeCard"),
     SourceEdit(
@@ -111,7 +111,7 @@ CONTRACTS: Mapping[str, ParticipantGrpcTypes] = {
     ),
     # Choreography: payment and shipping consume the loyalty events instead of each other's.
     SourceEdit(
-        "proto/dockyard/events/v1/events.proto",
+        "proto/shop/events/v1/events.proto",
         "message ShipmentBooked {\n",
         """message PointsAwarded {
   Checkout checkout = 1;
@@ -160,7 +160,7 @@ class AuditRecords:
         "    forced_actions: Sequence[ForcedAdminActionRecord] = field(default_factory=tuple)\n",
         "    awards: Sequence[AwardRecord] = field(default_factory=tuple)\n",
     ),
-    insert_after(AUDIT_READER, "from dockyard.audit.records import (\n    AuditRecords,\n", "    AwardRecord,\n"),
+    insert_after(AUDIT_READER, "from shop.audit.records import (\n    AuditRecords,\n", "    AwardRecord,\n"),
     insert_after(
         AUDIT_READER,
         '    TableQuery("shipping", "shipments", ShipmentRecord, SHIPMENTS_SQL, "transaction_id"),\n',

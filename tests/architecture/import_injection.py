@@ -19,9 +19,9 @@ CONTRACTS: Final[Mapping[str, Mapping[str, Any]]] = {
     contract["id"]: contract for contract in read_configuration(str(ROOT / "pyproject.toml"))["contracts_options"]
 }
 # Where to inject an import if a contract names a whole top-level package. No other contract restricts these packages.
-INJECTION_PACKAGES: Final = {"libs": "libs.runtime", "services": "services.psp.adapters"}
+INJECTION_PACKAGES: Final = {"libs": "dockyard.runtime", "services": "psp.adapters"}
 # The library through which a pure module can reach a package without breaking a second contract.
-INTERMEDIATE_LIBRARIES: Final = {"redis": "libs.messaging"}
+INTERMEDIATE_LIBRARIES: Final = {"redis": "dockyard.messaging"}
 VERDICT = re.compile(r"^(?P<name>.+?) (?P<verdict>KEPT|BROKEN)(?: |$)", re.MULTILINE)
 
 
@@ -150,7 +150,7 @@ def indirect_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Itera
         yield InjectedImport(tree.injection_module(source), first)
     through = {f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected" for module in others}
     for library in sorted(through):
-        yield InjectedImport("services.order.domain", library)
+        yield InjectedImport("order.domain", library)
     for module in others:
         yield InjectedImport(f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected", _target(tree, module))
 

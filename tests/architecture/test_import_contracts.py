@@ -38,46 +38,46 @@ LIBRARY_LAYERS = (
 FORBIDDEN_IMPORTS: Mapping[str, Sequence[tuple[str, str]]] = {
     "top-level-layers": [
         ("dockyard_contracts.injected", "libs.kernel.injected"),
-        ("libs.runtime.injected", "services.order.adapters.injected"),
-        ("libs.runtime.injected", "dockyard.injected"),
-        ("dockyard.injected", "services.order.adapters.injected"),
-        ("services.order.adapters.injected", "dockyard.injected"),
+        ("dockyard.runtime.injected", "order.adapters.injected"),
+        ("dockyard.runtime.injected", "dockyard.injected"),
+        ("dockyard.injected", "order.adapters.injected"),
+        ("order.adapters.injected", "dockyard.injected"),
     ],
     "library-layers": [
         *((f"libs.{lower}.injected", f"libs.{higher}.injected") for lower, higher in pairwise(LIBRARY_LAYERS)),
-        ("libs.messaging.injected", "libs.eventsourcing.injected"),
-        ("libs.eventsourcing.injected", "libs.participant.injected"),
+        ("dockyard.messaging.injected", "dockyard.eventsourcing.injected"),
+        ("dockyard.eventsourcing.injected", "dockyard.participant.injected"),
     ],
     "independent-services": [
         (f"services.{importer}.adapters.injected", f"services.{other}.adapters.injected")
         for importer, other in permutations(SERVICES, 2)
     ],
     "service-layers": [
-        ("services.order.domain", "services.order.adapters.injected"),
-        ("services.order.saga", "services.order.adapters.injected"),
-        ("services.order.ports", "services.order.entrypoints.injected"),
-        ("services.order.handlers", "services.order.adapters.injected"),
-        ("services.order.handlers", "services.order.entrypoints.injected"),
-        ("services.order.adapters.injected", "services.order.entrypoints.injected"),
-        ("services.order.entrypoints.injected", "services.order.adapters.injected"),
-        ("services.order.entrypoints.configured", "services.order.config"),
+        ("order.domain", "order.adapters.injected"),
+        ("order.saga", "order.adapters.injected"),
+        ("order.ports", "order.entrypoints.injected"),
+        ("order.handlers", "order.adapters.injected"),
+        ("order.handlers", "order.entrypoints.injected"),
+        ("order.adapters.injected", "order.entrypoints.injected"),
+        ("order.entrypoints.injected", "order.adapters.injected"),
+        ("order.entrypoints.configured", "order.config"),
     ],
     "pure-cores": [
         *((f"services.{service}.domain", "asyncio") for service in SERVICES),
-        ("services.order.domain", "time"),
-        ("services.order.saga", "random"),
+        ("order.domain", "time"),
+        ("order.saga", "random"),
         ("libs.kernel.injected", "uuid"),
         ("libs.kernel.injected", "os"),
-        ("libs.saga.state_machine", "socket"),
-        ("libs.saga.definition", "opentelemetry"),
-        ("libs.participant.barrier", "sqlalchemy"),
+        ("dockyard.saga.state_machine", "socket"),
+        ("dockyard.saga.definition", "opentelemetry"),
+        ("dockyard.participant.barrier", "sqlalchemy"),
     ],
     "handlers-without-io": [
-        ("services.order.handlers", "sqlalchemy"),
-        ("services.order.handlers", "grpc"),
-        ("services.order.handlers", "fastapi"),
-        ("services.order.ports", "redis"),
-        ("services.order.ports", "httpx"),
+        ("order.handlers", "sqlalchemy"),
+        ("order.handlers", "grpc"),
+        ("order.handlers", "fastapi"),
+        ("order.ports", "redis"),
+        ("order.ports", "httpx"),
     ],
 }
 
@@ -148,7 +148,7 @@ def test_every_contract_has_a_test_that_breaks_it() -> None:
 
 
 def test_a_service_module_without_a_layer_is_reported(tree: SourceTreeCopy) -> None:
-    tree.write("services.payment.helpers")
+    tree.write("payment.helpers")
     assert tree.lint().broken == {"service-layers"}
 
 
@@ -158,16 +158,17 @@ def test_a_library_without_a_layer_is_reported(tree: SourceTreeCopy) -> None:
 
 
 @pytest.mark.parametrize(
-    ("contract_id", "allowed"), [("network-only-in-edge", "libs.edge"), ("redis-only-in-messaging", "libs.messaging")]
+    ("contract_id", "allowed"),
+    [("network-only-in-edge", "libs.edge"), ("redis-only-in-messaging", "dockyard.messaging")],
 )
 def test_single_library_contracts_cover_all_other_libraries(
     tree: SourceTreeCopy, contract_id: str, allowed: str
 ) -> None:
     """Check that the import rules that confine network and Redis access to one library cover all other libraries.
 
-    `libs.kernel` is covered by the stricter `pure-cores` contract, and `libs.topology` is only data.
+    `libs.kernel` is covered by the stricter `pure-cores` contract, and `dockyard.topology` is only data.
     """
-    assert {*CONTRACTS[contract_id]["source_modules"], allowed, "libs.kernel", "libs.topology"} == set(
+    assert {*CONTRACTS[contract_id]["source_modules"], allowed, "libs.kernel", "dockyard.topology"} == set(
         tree.children("libs")
     )
 

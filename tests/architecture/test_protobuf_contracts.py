@@ -12,7 +12,7 @@ import pytest
 from tests.architecture.source_files import ROOT
 
 BUF = Path(sys.executable).with_name("buf")
-INVENTORY = "proto/dockyard/inventory/v1/inventory.proto"
+INVENTORY = "proto/shop/inventory/v1/inventory.proto"
 # For each change: the pattern to replace, its replacement, and the text expected in buf's output.
 BREAKING_CHANGES = {
     "removed method": (r"  rpc ListProducts\(.*\n", "", 'RPC "ListProducts"'),
@@ -65,6 +65,6 @@ def test_a_third_party_package_named_proto_does_not_conflict(tmp_path: Path) -> 
     (tmp_path / "proto/__init__.py").write_text("raise ImportError('this is not Dockyard')")
     mains = [".".join(main.relative_to(ROOT).with_suffix("").parts) for main in ROOT.glob("services/*/main.py")]
     assert mains
-    imports = f"import dockyard.cli, {', '.join(mains)}"
+    imports = f"import dockyard_cli.cli, {', '.join(mains)}"
     environment = {**os.environ, "PYTHONPATH": f"{tmp_path}{os.pathsep}{ROOT}"}
     subprocess.run([sys.executable, "-c", imports], cwd=tmp_path, env=environment, check=True)

@@ -24,7 +24,7 @@ SECRETS = re.compile(
     r"|[sr]k_live_[A-Za-z0-9]{16,}|eyJ[A-Za-z0-9_-]{20,}\.eyJ[A-Za-z0-9_-]{20,}\.|AIza[0-9A-Za-z_-]{35}",
 )
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*)?\)")
-# `libs/kernel/errors.py`, `libs/kernel/`, `libs/kernel/errors.py::RejectedError`
+# `libs/dockyard/errors.py`, `libs/kernel/`, `libs/dockyard/errors.py::RejectedError`
 MENTION = re.compile(
     r"`(?P<path>(?:libs|services|dockyard|dockyard_contracts|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
 )

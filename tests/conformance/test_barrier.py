@@ -9,7 +9,8 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from libs.participant.barrier import (
+from dockyard.db.database import Database
+from dockyard.participant.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
@@ -21,8 +22,7 @@ from libs.participant.barrier import (
     KeyReusedVerdict,
     Operation,
 )
-from libs.participant.postgres_barrier import BARRIER_DDL, PostgresBarrier
-from libs.runtime.database import Database
+from dockyard.participant.postgres_barrier import BARRIER_DDL, PostgresBarrier
 from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
 from tests.waiting import until

@@ -8,9 +8,9 @@ from typing import Protocol
 import pytest
 import pytest_asyncio
 
-from libs.messaging.broker import BrokerPublisher, BrokerSubscriber
-from libs.messaging.event_envelopes import OutgoingEvent
-from libs.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.broker import BrokerPublisher, BrokerSubscriber
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.fakes.broker import MemoryBroker
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -7,13 +7,13 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from dockyard.local.ports import free_port
-from libs.cluster.etcd_lease_store import EtcdLeaseStore
-from libs.cluster.lease_store import LEASE_LOST, LeaseStore, Member
-from libs.cluster.postgres_lease_store import LEASES_DDL, PostgresLeaseStore
-from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.runtime.clock import SystemClock
-from libs.runtime.database import Database
+from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
+from dockyard.cluster.lease_store import LEASE_LOST, LeaseStore, Member
+from dockyard.cluster.postgres_lease_store import LEASES_DDL, PostgresLeaseStore
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.ports import free_port
 from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.fakes.lease_store import MemoryLeaseStore
 from tests.waiting import until

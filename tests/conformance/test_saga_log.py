@@ -11,10 +11,10 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.runtime.database import Database
-from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, SagaLog
-from libs.saga.log_entries import (
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, SagaLog
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,
@@ -33,7 +33,7 @@ from libs.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.postgres_log import SAGA_DDL, PostgresSagaLog, insert_sagas
+from dockyard.saga.postgres_log import SAGA_DDL, PostgresSagaLog, insert_sagas
 from tests.fakes.saga_log import MemorySagaLog
 from tests.transaction_rollback import rolled_back
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -19,9 +19,9 @@ import pytest
 from alembic.script import ScriptDirectory
 from packaging.utils import canonicalize_name
 
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
-from libs.topology import MESSAGING_SERVICES, SERVICES
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import MESSAGING_SERVICES, SERVICES
+from dockyard_cli.local.polling import wait_until
 from tests.architecture.test_repo_hygiene import pinned_versions
 from tests.deploy.compose_helpers import (
     ROOT,
@@ -124,7 +124,7 @@ def background_orders(project: ComposeProject, directory: Path) -> Iterator[list
     target = project.write_target(directory)
 
     def order() -> dict[str, Any]:
-        command = [sys.executable, "-m", "dockyard", "demo", "--orders", str(ORDERS), "--target", str(target)]
+        command = [sys.executable, "-m", "dockyard_cli", "demo", "--orders", str(ORDERS), "--target", str(target)]
         result = subprocess.run([*command, "--json"], capture_output=True, text=True, check=False)
         return (
             dict(json.loads(result.stdout)) if result.stdout else {"failed": [result.stderr], "unexpected_outcomes": []}

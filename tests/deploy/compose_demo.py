@@ -29,7 +29,7 @@ def run_demo(project: ComposeProject, directory: Path) -> dict[str, Any]:
     """Place the demo's orders while killing services, and return its summary with the consistency audit's results."""
     arguments = ("demo", "--orders", str(ORDERS), "--json", "--target", str(project.write_target(directory)))
     demo = subprocess.Popen(
-        [sys.executable, "-m", "dockyard", *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        [sys.executable, "-m", "dockyard_cli", *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )
     assert demo.stdout is not None and demo.stderr is not None
     killed = list(_kill_on_progress(project, demo.stderr))

@@ -13,9 +13,9 @@ from typing import Any
 
 import httpx
 
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
-from libs.topology import SERVICE_NAMES, SERVICES
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import SERVICE_NAMES, SERVICES
+from dockyard_cli.local.polling import wait_until
 
 ROOT = Path(__file__).parents[2]
 UP_TIMEOUT_SECONDS = 300.0

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 
 ROOT = Path(__file__).parents[2]
 

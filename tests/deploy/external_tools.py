@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from dockyard.local.polling import wait_ready, wait_until
-from dockyard.local.ports import is_free
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.polling import wait_ready, wait_until
+from dockyard_cli.local.ports import is_free
 
 START_TIMEOUT_SECONDS = 120.0
 STOP_TIMEOUT_SECONDS = 20.0

@@ -13,8 +13,8 @@ import yaml
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from dockyard.local.ports import free_port
-from libs.topology import HOST
+from dockyard.topology import HOST
+from dockyard_cli.local.ports import free_port
 from tests.deploy.external_tools import cache_directory, listening_probe, run_go, run_process
 
 # Matches the kubectl version in requirements/deploy.in.

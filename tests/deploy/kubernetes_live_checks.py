@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from libs.topology import SERVICE_NAMES
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from tests.deploy.external_tools import eventually
 from tests.deploy.kubernetes_control_plane import KubectlClient, build_binaries, run_cluster
 

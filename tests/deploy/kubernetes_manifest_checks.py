@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import yaml
 
-from libs.runtime.settings import load_settings
-from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES, SERVICES
+from dockyard.runtime.settings import load_settings
+from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES, SERVICES
 from tests.e2e.test_readme import quick_start_commands
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 

@@ -13,9 +13,9 @@ import pytest
 import yaml
 from opentelemetry.sdk import environment_variables as otel
 
-from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from dockyard.local import postgres
-from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES, SERVICES, ServiceSpec
+from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES, SERVICES, ServiceSpec
+from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.local import postgres
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]

@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 import grpc
 import httpx
 
-from dockyard.local.platform import ServiceAddress
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.platform import ServiceAddress
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
+from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 from tests.e2e.platform_client import REQUEST_TIMEOUT_SECONDS, SERVED_ADDRESS, fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
 from tests.e2e.trace_collector import LocalTraceCollector, collecting

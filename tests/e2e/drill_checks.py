@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from dockyard.drill.registry import DRILLS
+from shop.drill.registry import DRILLS
 from tests.e2e.test_readme import drill_commands
 
 DRILL_TIMEOUT_SECONDS = 1800

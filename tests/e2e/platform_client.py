@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.polling import wait_until
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PRODUCTS = {"lamp": 4900, "rope": 250, "buoy": 15_000}

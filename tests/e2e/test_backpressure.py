@@ -6,11 +6,11 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from dockyard.audit.runner import audit_databases
-from dockyard.local.options import PlatformOptions
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
-from services.order.adapters.backlog_queries import LAG_SECONDS_MAX, SLOW_SAGAS_TOLERATED
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.polling import wait_until
+from order.adapters.backlog_queries import LAG_SECONDS_MAX, SLOW_SAGAS_TOLERATED
+from shop.audit.runner import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient

@@ -6,7 +6,7 @@ from typing import Any
 
 import asyncpg
 
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.test_demo import dockyard
 
 INSERT_DEAD_LETTER = """

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from dockyard.load.order_generator import CoordinationMode
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from shop.load.order_generator import CoordinationMode
 from tests import forked_module_runner
 from tests.conftest import PlatformFactory
 
@@ -39,7 +39,9 @@ def demo_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
 
 def dockyard(platform: LocalPlatform, *arguments: str) -> "subprocess.CompletedProcess[str]":
     arguments = (*arguments, "--json", "--home", str(platform.home.path))
-    return forked_module_runner.run("dockyard", *arguments, environ=os.environ, timeout_seconds=DEMO_TIMEOUT_SECONDS)
+    return forked_module_runner.run(
+        "dockyard_cli", *arguments, environ=os.environ, timeout_seconds=DEMO_TIMEOUT_SECONDS
+    )
 
 
 def demo(platform: LocalPlatform, coordination: str, orders: int = ORDERS) -> "subprocess.CompletedProcess[str]":

@@ -7,10 +7,10 @@ import asyncpg
 import grpc
 import pytest
 
-from dockyard.local.options import PlatformOptions
-from dockyard.local.polling import wait_until
-from dockyard_contracts.order.v1 import products_pb2, products_pb2_grpc
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.polling import wait_until
+from shop.order.v1 import products_pb2, products_pb2_grpc
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient

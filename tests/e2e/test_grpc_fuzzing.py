@@ -8,15 +8,14 @@ from random import Random  # noqa: TID251  # seeded, so runs are reproducible
 import grpc
 import pytest
 
-from dockyard.grpc_reflection_client import ReflectionClient
-from dockyard.local.platform import LocalPlatform
-from dockyard_contracts.coordination.v1 import coordination_pb2
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.messages.v1 import messages_pb2
-from dockyard_contracts.order.v1 import admin_pb2, order_pb2, products_pb2, projections_pb2
-from dockyard_contracts.payment.v1 import payment_pb2
-from dockyard_contracts.shipping.v1 import shipping_pb2
-from libs.topology import HOST
+from dockyard.topology import HOST
+from dockyard.v1 import coordination_pb2, messages_pb2
+from dockyard_cli.grpc_reflection_client import ReflectionClient
+from dockyard_cli.local.platform import LocalPlatform
+from shop.inventory.v1 import inventory_pb2
+from shop.order.v1 import admin_pb2, order_pb2, products_pb2, projections_pb2
+from shop.payment.v1 import payment_pb2
+from shop.shipping.v1 import shipping_pb2
 from tests.e2e.random_protobuf_messages import GARBAGE, random_message
 
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))

@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.local.platform import LocalPlatform
 from tests.integration.edge.raw_http_cases import CASE_GROUPS
 from tests.integration.edge.test_raw_http import connect, receive, send, statuses
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 import httpx
 import pytest
 
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.polling import wait_until
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient, fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from libs.runtime.clock import IdGenerator, SystemClock
+from dockyard.runtime.clock import IdGenerator, SystemClock
 from tests.conftest import private_port_offset
 from tests.waiting import eventually
 

@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from dockyard.audit.runner import audit_databases
-from dockyard.local.options import PlatformOptions
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
-from libs.topology import PARTICIPANTS
-from services.order.saga import CHECKOUT_SAGAS
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import PARTICIPANTS
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.polling import wait_until
+from order.saga import CHECKOUT_SAGAS
+from shop.audit.runner import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient, fresh_key

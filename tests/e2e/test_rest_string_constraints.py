@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from dockyard.local.platform import LocalPlatform
-from libs.kernel.field_constraints import FIELD_CONSTRAINTS
+from dockyard.validation import FIELD_CONSTRAINTS
+from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.platform_client import PlatformClient
 
 SERVICES = ("order", "payment", "inventory", "shipping")

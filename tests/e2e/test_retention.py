@@ -7,12 +7,12 @@ from itertools import product
 import httpx
 import pytest
 
-from dockyard.audit.runner import audit_databases
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from libs.runtime.clock import SystemClock
-from libs.runtime.purge import SECONDS_PER_DAY
-from libs.topology import MESSAGING_SERVICES, SERVICES
+from dockyard.db.purge import SECONDS_PER_DAY
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import MESSAGING_SERVICES, SERVICES
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from shop.audit.runner import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import PlatformClient

@@ -9,11 +9,11 @@ from functools import partial
 import httpx
 import pytest
 
-from dockyard.audit.runner import audit_databases
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from libs.runtime.clock import SystemClock
-from libs.topology import SERVICE_NAMES
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from shop.audit.runner import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.background_traffic import BackgroundTrafficStats, background_traffic
 from tests.e2e.conftest import open_shop

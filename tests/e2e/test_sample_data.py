@@ -9,11 +9,11 @@ from typing import Any
 import httpx
 import pytest
 
-from dockyard.load.order_generator import CoordinationMode
-from dockyard.local.options import PlatformOptions, with_naive_allowed
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.ports import free_port
-from libs.topology import HOST, SERVICE_NAMES
+from dockyard.topology import HOST, SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.ports import free_port
+from shop.load.order_generator import CoordinationMode
 from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.integration.local.test_platform_cli import run_cli, run_json

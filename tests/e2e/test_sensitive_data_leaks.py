@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 from redis import Redis
 
-from dockyard.local.options import PlatformOptions, with_naive_allowed
-from dockyard.local.platform import LocalPlatform
-from libs.topology import SERVICE_NAMES
-from services.order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from dockyard_cli.local.platform import LocalPlatform
+from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
 from tests.e2e.trace_collector import LocalTraceCollector, collecting

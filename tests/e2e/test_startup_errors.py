@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from dockyard.local.ports import free_port
-from libs.runtime.envelope_encryption import generate_key_pair
+from dockyard.runtime.envelope_encryption import generate_key_pair
+from dockyard_cli.local.ports import free_port
 from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -27,10 +27,10 @@ SERVICES: dict[str, dict[str, str]] = {
 @pytest.mark.parametrize("service", SERVICES)
 def test_running_the_main_module_directly_prints_the_right_command(service: str) -> None:
     result = forked_module_runner.run(
-        f"services.{service}.main", "migrate", environ=os.environ, timeout_seconds=WAIT_TIMEOUT_SECONDS
+        f"{service}.main", "migrate", environ=os.environ, timeout_seconds=WAIT_TIMEOUT_SECONDS
     )
     assert (result.returncode, result.stdout) == (1, "")
-    assert f"start {service} with `python -m services {service} [migrate]`" in result.stderr
+    assert f"start {service} with `python -m dockyard {service} [migrate]`" in result.stderr
 
 
 def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
@@ -39,7 +39,7 @@ def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProc
     variables = {**ports, **SERVICES[service], **settings}
     environ = {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")}
     environ |= {prefix + name: value for name, value in variables.items()}
-    return forked_module_runner.run("services", service, environ=environ, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    return forked_module_runner.run("dockyard", service, environ=environ, timeout_seconds=WAIT_TIMEOUT_SECONDS)
 
 
 @pytest.mark.parametrize("service", SERVICES)
@@ -86,5 +86,5 @@ def test_all_invalid_settings_are_reported_together(service: str) -> None:
 async def test_an_outdated_schema_error_names_the_migrate_command(service: str, make_database: DatabaseFactory) -> None:
     result = start(service, {"DATABASE_URL": await make_database(f"stale_{service}")})
     assert result.returncode == 3
-    assert f"python -m services {service} migrate" in result.stderr
+    assert f"python -m dockyard {service} migrate" in result.stderr
     assert "Traceback" not in result.stderr

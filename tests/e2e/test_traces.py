@@ -9,14 +9,14 @@ from pathlib import Path
 import grpc
 import pytest
 
-from dockyard.local.options import PlatformOptions, with_naive_allowed
-from dockyard.local.platform import LocalPlatform
-from dockyard.traces.spans import Span, decode_spans
-from dockyard.traces.trace_tree import find_traces
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from libs.telemetry import names
-from libs.topology import SERVICE_NAMES
+from dockyard.telemetry import names
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.traces.spans import Span, decode_spans
+from dockyard_cli.traces.trace_tree import find_traces
+from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
@@ -191,7 +191,7 @@ def test_an_order_over_grpc_has_the_method_as_its_root(
     with grpc.insecure_channel(platform.services["order"].grpc_address) as channel:
         caller = (("traceparent", f"00-{trace_id}-{CALLER_SPAN_ID}-01"),)
         response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(request, metadata=caller, timeout=30)
-    method = "order: dockyard.order.v1.OrderService/PlaceOrder"
+    method = "order: shop.order.v1.OrderService/PlaceOrder"
     root = wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
     assert (root.attributes[names.ORDER_ID], root.attributes[names.RPC_STATUS]) == (response.order.order_id, "OK")
 

@@ -6,10 +6,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.traces.otlp_receiver import run_receiver
-from dockyard.traces.spans import Span
-from dockyard.traces.store import SpanStore
-from dockyard.traces.trace_tree import load_trace
+from dockyard_cli.traces.otlp_receiver import run_receiver
+from dockyard_cli.traces.spans import Span
+from dockyard_cli.traces.store import SpanStore
+from dockyard_cli.traces.trace_tree import load_trace
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from libs.participant.barrier import (
+from dockyard.participant.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from libs.messaging.broker import BrokerStreamInfo
-from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
-from libs.messaging.stream_partitioning import topic_of
-from libs.runtime.clock import Clock, SystemClock
+from dockyard.messaging.broker import BrokerStreamInfo
+from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+from dockyard.messaging.stream_partitioning import topic_of
+from dockyard.runtime.clock import Clock, SystemClock
 
 
 @dataclass(slots=True)

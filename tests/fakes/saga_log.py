@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from libs.saga.log import (
+from dockyard.saga.log import (
     COMPENSATING,
     ENDED,
     PARKED,
@@ -16,7 +16,7 @@ from libs.saga.log import (
     StoredSaga,
     status_after,
 )
-from libs.saga.log_entries import UndoDecided
+from dockyard.saga.log_entries import UndoDecided
 
 
 class MemorySagaLog:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from dockyard.local.options import PlatformOptions
+from dockyard_cli.local.options import PlatformOptions
 from tests.conftest import PlatformFactory
 from tests.faults.faulty_platform import FAULT_SECONDS, FaultyPlatform
 

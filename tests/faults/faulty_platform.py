@@ -10,9 +10,9 @@ from itertools import count
 from typing import Any
 from urllib.parse import urlsplit
 
-from dockyard.drill.fault_proxy import HOST, FaultProxyNetwork
-from dockyard.local.platform import LocalPlatform
-from libs.topology import SERVICES
+from dockyard.topology import SERVICES
+from dockyard_cli.local.platform import LocalPlatform
+from shop.drill.fault_proxy import HOST, FaultProxyNetwork
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
 from tests.integration.coordination.harness import (
     OUTCOME_TIMEOUT_SECONDS,

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.audit.runner import audit_databases
-from dockyard.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
-from dockyard.drill.failover_load_client import FailoverLoadClient
-from dockyard.load.order_generator import OrderGenerator, OrderSize
-from dockyard.load.seed import seed_platform
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from libs.runtime.clock import SystemClock
-from libs.topology import HOST
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import HOST
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from shop.audit.runner import audit_databases
+from shop.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
+from shop.drill.failover_load_client import FailoverLoadClient
+from shop.load.order_generator import OrderGenerator, OrderSize
+from shop.load.seed import seed_platform
 from tests.conftest import PlatformFactory
 from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.faults.faulty_platform import FAULT_SECONDS

@@ -17,14 +17,14 @@ import asyncpg
 import httpx
 import pytest
 
-from dockyard.local.health_metrics import fetch_health
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.polling import pause, wait_until
-from dockyard.local.ports import free_port
-from libs.runtime.clock import SystemClock
-from libs.topology import HOST, PARTICIPANTS
-from services.order.choreography import DEADLINE_SECONDS
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import HOST, PARTICIPANTS
+from dockyard_cli.local.health_metrics import fetch_health
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.polling import pause, wait_until
+from dockyard_cli.local.ports import free_port
+from order.choreography import DEADLINE_SECONDS
 from tests.conftest import private_port_offset
 from tests.disk_full_helpers import fill_disk, small_disk
 from tests.e2e.platform_client import fresh_key

@@ -17,18 +17,18 @@ from statistics import median
 import msgspec
 import uvloop
 
-from dockyard.commands.bench import build_target
-from dockyard.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, BenchmarkTarget
-from dockyard.load.http_client import HttpConnection, encode_get, encode_post
-from dockyard.load.order_generator import OrderGenerator, OrderSize
-from dockyard.load.process_stats import read_tree_cpu_seconds
-from dockyard.load.seed import seed_platform
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.service_config import find_free_offset
-from dockyard.options_and_output import print_result, print_stderr
-from dockyard.tables import ResponsiveTable
-from libs.runtime.clock import Clock, IdGenerator, SystemClock
+from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
+from dockyard_cli.commands.bench import build_target
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.service_config import find_free_offset
+from dockyard_cli.options_and_output import print_result, print_stderr
+from dockyard_cli.tables import ResponsiveTable
+from shop.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, BenchmarkTarget
+from shop.load.http_client import HttpConnection, encode_get, encode_post
+from shop.load.order_generator import OrderGenerator, OrderSize
+from shop.load.process_stats import read_tree_cpu_seconds
+from shop.load.seed import seed_platform
 from tests.architecture.source_files import ROOT
 from tests.hostile_client_benchmark.http_attacks import ATTACKS, READY
 

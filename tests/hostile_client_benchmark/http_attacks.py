@@ -13,7 +13,7 @@ from contextlib import suppress
 
 import uvloop
 
-from dockyard.load.http_client import encode_post
+from shop.load.http_client import encode_post
 
 HUGE_BYTES = 60_000_000
 CHUNK_BYTES = 1_000_000

@@ -4,19 +4,19 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.database import Database
-from services.inventory.handlers import DEDUCT_STOCK
-from services.order.domain import TCC, OrderLine, PlaceOrder
-from services.order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
-from services.payment.commands import BeginCharge, SettleCharge, build_charge_command
-from services.payment.domain import ChargeApproval
-from services.psp.adapters.postgres import PostgresChargeRepository
-from services.psp.domain import ChargeRequest
-from services.shipping.handlers import BOOK_SHIPMENT
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from inventory.handlers import DEDUCT_STOCK
+from order.domain import TCC, OrderLine, PlaceOrder
+from order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
+from payment.commands import BeginCharge, SettleCharge, build_charge_command
+from payment.domain import ChargeApproval
+from psp.adapters.postgres import PostgresChargeRepository
+from psp.domain import ChargeRequest
+from shipping.handlers import BOOK_SHIPMENT
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory import harness as inventory_harness
 from tests.integration.order import harness as order_harness

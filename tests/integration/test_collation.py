@@ -9,20 +9,20 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from dockyard.local.service_config import services_at_offset
-from libs.eventsourcing.projection import Projector
-from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.database import Database
-from libs.saga.postgres_log import PostgresSagaLog
-from libs.topology import SERVICE_NAMES
-from services.inventory.adapters.queries import PostgresInventoryQueries
-from services.order.adapters import order_projection
-from services.order.adapters.admin_queries import PostgresAdminQueries
-from services.order.adapters.queries import PostgresOrderQueries
-from services.order.saga import INPUT_TYPES, SAGAS
-from services.psp.adapters.postgres import PostgresChargeRepository
-from services.shipping.adapters.queries import PostgresShippingQueries
+from dockyard.db.database import Database
+from dockyard.eventsourcing.projection import Projector
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.saga.postgres_log import PostgresSagaLog
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.service_config import services_at_offset
+from inventory.adapters.queries import PostgresInventoryQueries
+from order.adapters import order_projection
+from order.adapters.admin_queries import PostgresAdminQueries
+from order.adapters.queries import PostgresOrderQueries
+from order.saga import INPUT_TYPES, SAGAS
+from psp.adapters.postgres import PostgresChargeRepository
+from shipping.adapters.queries import PostgresShippingQueries
 from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -13,12 +13,12 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from libs.kernel.errors import UnavailableError
-from libs.resilience.call_policy import CallPolicy
-from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from libs.resilience.http_client import HttpInDoubtError, HttpNotDeliveredError, ResilientHttpClient
-from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import RequestContext, use_request_context
+from dockyard.errors import UnavailableError
+from dockyard.resilience.call_policy import CallPolicy
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from dockyard.resilience.http_client import HttpInDoubtError, HttpNotDeliveredError, ResilientHttpClient
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.service_config import services_at_offset
-from libs.topology import SERVICE_NAMES
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.service_config import services_at_offset
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import rows
 

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from importlib.util import cache_from_source
 from pathlib import Path
 
-from dockyard.local.ports import free_port
-from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_redis
 from tests.architecture.source_files import ROOT
 from tests.mutants.mutant import Mutant
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Collection, Sequence
 
-from libs.kernel.errors import RejectedError
-from libs.saga.local_step_commit import LocalStepCommit
-from libs.saga.log import LogAppendRequest
+from dockyard.errors import RejectedError
+from dockyard.saga.local_step_commit import LocalStepCommit
+from dockyard.saga.log import LogAppendRequest
 from tests.fakes.saga_log import MemorySagaLog
 from tests.simulation.fake_participant import FakeParticipant
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from libs.kernel.errors import RejectedError
-from libs.participant.barrier import (
+from dockyard.errors import RejectedError
+from dockyard.participant.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
@@ -17,8 +17,8 @@ from libs.participant.barrier import (
     FirstAttemptVerdict,
     Operation,
 )
-from libs.saga.definition import SagaCommand
-from libs.saga.step_invoker import CommandContext
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.barrier import MemoryBarrier
 from tests.fakes.manual_clock import ManualClock
 

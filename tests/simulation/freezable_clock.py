@@ -4,8 +4,8 @@ import asyncio
 from datetime import datetime
 from typing import Any
 
-from libs.saga.definition import SagaCommand
-from libs.saga.step_invoker import CommandContext
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import FakeParticipant
 

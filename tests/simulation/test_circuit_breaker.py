@@ -7,8 +7,8 @@ from random import Random  # noqa: TID251  (seeded)
 
 import pytest
 
-from libs.kernel.errors import UnavailableError
-from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from dockyard.errors import UnavailableError
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from tests.fakes.manual_clock import ManualClock
 
 CONFIG = BreakerConfig()

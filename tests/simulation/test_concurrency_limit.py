@@ -13,9 +13,9 @@ from statistics import median
 
 import pytest
 
-from libs.kernel.errors import OverloadedError
-from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, AdmissionController
-from libs.resilience.concurrency_limit import LATENCY_TOLERANCE, LIMIT_MIN, PROBE_INTERVAL_SECONDS
+from dockyard.errors import OverloadedError
+from dockyard.resilience.admission import OVERLOAD_QUEUE_SHARE, AdmissionController
+from dockyard.resilience.concurrency_limit import LATENCY_TOLERANCE, LIMIT_MIN, PROBE_INTERVAL_SECONDS
 from tests.fakes.client_task_group import ClientTaskGroup
 from tests.fakes.manual_clock import ManualClock
 

@@ -13,15 +13,15 @@ from typing import Any
 
 import pytest
 
-from libs.cluster.lease_store import Member
-from libs.cluster.membership import ClusterMembership
-from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import RetryPolicy, Saga, SagaCommand, Step, StepKind
-from libs.saga.executor import SagaExecutor
-from libs.saga.log import LogAppendRequest, SagaInstance, SagaLog, StoredSaga
-from libs.saga.log_entries import Ended
-from libs.saga.state_machine import SagaState
-from libs.saga.step_invoker import CommandContext
+from dockyard.cluster.lease_store import Member
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.saga.definition import RetryPolicy, Saga, SagaCommand, Step, StepKind
+from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.log import LogAppendRequest, SagaInstance, SagaLog, StoredSaga
+from dockyard.saga.log_entries import Ended
+from dockyard.saga.state_machine import SagaState
+from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.lease_store import MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog

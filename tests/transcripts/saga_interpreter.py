@@ -24,10 +24,10 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from libs.saga import timeline
-from libs.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, SagaCommand, Step, StepKind
-from libs.saga.log import LogRecord
-from libs.saga.log_entries import (
+from dockyard.saga import timeline
+from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, SagaCommand, Step, StepKind
+from dockyard.saga.log import LogRecord
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     FaultKind,
@@ -42,7 +42,7 @@ from libs.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.state_machine import (
+from dockyard.saga.state_machine import (
     RunStepInstruction,
     SagaState,
     UndoStepInstruction,

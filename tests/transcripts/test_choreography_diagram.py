@@ -6,12 +6,12 @@ With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the diagram in docs/coordination.md is 
 import os
 from dataclasses import replace
 
-from libs.choreography.rules import ChoreographyRule, ServiceRules, render_diagram, validate_rules
-from services.inventory.choreography import RULES as INVENTORY
-from services.order.choreography import PUBLISHED_EVENTS
-from services.order.choreography import RULES as ORDER
-from services.payment.choreography import RULES as PAYMENT
-from services.shipping.choreography import RULES as SHIPPING
+from dockyard.choreography.rules import ChoreographyRule, ServiceRules, render_diagram, validate_rules
+from inventory.choreography import RULES as INVENTORY
+from order.choreography import PUBLISHED_EVENTS
+from order.choreography import RULES as ORDER
+from payment.choreography import RULES as PAYMENT
+from shipping.choreography import RULES as SHIPPING
 from tests.architecture.source_files import ROOT
 
 RULE_SETS = (ORDER, INVENTORY, PAYMENT, SHIPPING)

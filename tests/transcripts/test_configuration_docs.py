@@ -11,12 +11,12 @@ from pathlib import Path
 
 from pydantic.fields import FieldInfo
 
-from libs.runtime.settings import ServiceSettings
-from services.inventory.config import InventorySettings
-from services.order.config import OrderSettings
-from services.payment.config import PaymentSettings
-from services.psp.config import PspSettings
-from services.shipping.config import ShippingSettings
+from dockyard.runtime.settings import ServiceSettings
+from inventory.config import InventorySettings
+from order.config import OrderSettings
+from payment.config import PaymentSettings
+from psp.config import PspSettings
+from shipping.config import ShippingSettings
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/configuration.md"

@@ -5,9 +5,9 @@ Changing one breaks other versions or makes data unreadable.
 
 from typing import get_args
 
-from libs.edge.grpc_errors import STATUS_CODES, WIRE_NAMES
-from libs.saga.log_entries import AnyLogEntry
-from services.order.domain import EVENT_NAMES, OrderEvent
+from dockyard.grpc.errors import STATUS_CODES, WIRE_NAMES
+from dockyard.saga.log_entries import AnyLogEntry
+from order.domain import EVENT_NAMES, OrderEvent
 
 
 def test_every_error_class_has_a_stable_wire_name() -> None:

@@ -14,17 +14,17 @@ from statistics import median
 
 import uvloop
 
-from dockyard.commands.bench import build_target
-from dockyard.load import sql_baseline
-from dockyard.load.benchmark import POSTGRES, WARM_UP_SECONDS, BenchmarkRunner
-from dockyard.load.machine_info import describe_machine, format_machine
-from dockyard.load.order_generator import CoordinationMode, OrderSize
-from dockyard.load.sql_baseline import BaselineResult
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.temp_platform import temporary_platform
-from dockyard.options_and_output import print_stderr
-from libs.runtime.clock import SystemClock, random_fraction
+from dockyard.runtime.clock import SystemClock, random_fraction
+from dockyard_cli.commands.bench import build_target
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.temp_platform import temporary_platform
+from dockyard_cli.options_and_output import print_stderr
+from shop.load import sql_baseline
+from shop.load.benchmark import POSTGRES, WARM_UP_SECONDS, BenchmarkRunner
+from shop.load.machine_info import describe_machine, format_machine
+from shop.load.order_generator import CoordinationMode, OrderSize
+from shop.load.sql_baseline import BaselineResult
 from tests.workflow_engine_benchmark import handwritten_saga
 from tests.workflow_engine_benchmark.checkout_steps import SCHEMA
 from tests.workflow_engine_benchmark.engine_launcher import EngineLauncher

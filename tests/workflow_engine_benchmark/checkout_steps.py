@@ -1,6 +1,6 @@
 """A plain SQL checkout, split into steps that each workflow engine in the benchmark can run.
 
-The statements come from `dockyard.load.sql_baseline`. This module runs in the engines' virtual environment.
+The statements come from `shop.load.sql_baseline`. This module runs in the engines' virtual environment.
 `PEERS_DATABASES` is a JSON object of database URLs by service.
 """
 
@@ -10,7 +10,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from dockyard.load import sql_baseline
+from shop.load import sql_baseline
 
 DATABASES = "PEERS_DATABASES"
 SCHEMA = "dockyard_peers"

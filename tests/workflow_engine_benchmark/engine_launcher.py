@@ -14,12 +14,12 @@ from pathlib import Path
 
 import httpx
 
-from dockyard.load.http_client import HttpConnection, encode_post
-from dockyard.load.process_stats import read_tree_cpu_seconds
-from dockyard.load.sql_baseline import BaselineResult, run_load, summarise_latencies
-from dockyard.local.ports import free_port
-from libs.runtime.clock import Clock
-from libs.topology import HOST
+from dockyard.runtime.clock import Clock
+from dockyard.topology import HOST
+from dockyard_cli.local.ports import free_port
+from shop.load.http_client import HttpConnection, encode_post
+from shop.load.process_stats import read_tree_cpu_seconds
+from shop.load.sql_baseline import BaselineResult, run_load, summarise_latencies
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, DATABASES, REJECTED
 

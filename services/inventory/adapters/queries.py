@@ -4,16 +4,16 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.kernel.errors import NotFoundError
-from libs.participant.audit_trail import AuditTrailLabels
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
-from libs.runtime.batch_sql import text_arrays
-from libs.runtime.database import Database
-from services.inventory.adapters.row_mapping import PRODUCT_COLUMNS, product_from_row
-from services.inventory.domain import Product
-from services.inventory.handlers import DEDUCT_STOCK
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.database import Database
+from dockyard.errors import NotFoundError
+from dockyard.participant.audit_trail import AuditTrailLabels
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
+from dockyard.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
+from inventory.adapters.row_mapping import PRODUCT_COLUMNS, product_from_row
+from inventory.domain import Product
+from inventory.handlers import DEDUCT_STOCK
 
 TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
     DEDUCT_STOCK: AuditTrailLabels(

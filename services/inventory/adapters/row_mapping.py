@@ -2,9 +2,9 @@
 
 import msgspec
 
-from libs.kernel.money import Money
-from services.inventory.domain import DeductionLine, DeductionStatus, Product
-from services.inventory.ports import Deduction
+from inventory.domain import DeductionLine, DeductionStatus, Product
+from inventory.ports import Deduction
+from shop.money import Money
 
 PRODUCT_COLUMNS = "sku, name, price_minor, currency, on_hand, reserved, sold, received, revision"
 DEDUCTION_COLUMNS = "transaction_id, lines::text, status"

@@ -5,25 +5,25 @@ from typing import Any
 
 from sqlalchemy import text
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.kernel.errors import UnavailableError
-from libs.messaging.event_envelopes import OutgoingEvent
-from libs.messaging.outbox import Outbox
-from libs.participant.barrier import IdempotencyBarrier
-from libs.participant.unit_of_work import PostgresUnitOfWork
-from libs.runtime.batch_sql import RowLockingQuery, bigint_arrays, integer_arrays, text_arrays
-from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.database_connection import Connection
-from services.inventory.adapters.row_mapping import (
+from dockyard.db.batch_sql import RowLockingQuery, bigint_arrays, integer_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.errors import UnavailableError
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.messaging.outbox import Outbox
+from dockyard.participant.barrier import IdempotencyBarrier
+from dockyard.participant.unit_of_work import PostgresUnitOfWork
+from dockyard.runtime.clock import Clock, IdGenerator
+from inventory.adapters.row_mapping import (
     DEDUCTION_COLUMNS,
     PRODUCT_COLUMNS,
     deduction_from_row,
     encode_lines,
     product_from_row,
 )
-from services.inventory.domain import Product
-from services.inventory.ports import Deduction, NewDeduction, ProductListing
+from inventory.domain import Product
+from inventory.ports import Deduction, NewDeduction, ProductListing
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
 
 CATALOGUE_TOPIC = "catalogue"
 SOURCE = "/services/inventory"

@@ -1,11 +1,11 @@
 """Mapping from checkout events to inventory commands in the choreographed checkout."""
 
-from libs.choreography.event_handler import CommandBuilders
-from libs.choreography.event_mapping import RuleMatch
-from libs.participant.barrier import Operation
-from libs.participant.commands import ParticipantCommand
-from services.inventory.domain import DeductionLine
-from services.inventory.handlers import InventoryAction, build_completion_command, build_deduct_command
+from dockyard.choreography.event_handler import CommandBuilders
+from dockyard.choreography.event_mapping import RuleMatch
+from dockyard.participant.barrier import Operation
+from dockyard.participant.commands import ParticipantCommand
+from inventory.domain import DeductionLine
+from inventory.handlers import InventoryAction, build_completion_command, build_deduct_command
 
 
 def _deduct_stock(rule_match: RuleMatch) -> ParticipantCommand[InventoryAction]:

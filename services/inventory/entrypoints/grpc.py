@@ -5,22 +5,22 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge.page_tokens import resolve_page_size
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import validate_field
-from libs.kernel.money import Money
-from libs.participant.audit_trail_responses import trail_to_proto
-from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_command_execution import execute_batch
-from libs.participant.grpc_command_stream import CommandStreamHandler
-from libs.runtime.clock import Clock
-from libs.runtime.protobuf_mapping import to_message
-from services.inventory.application import InventoryApplicationService
-from services.inventory.domain import DeductionLine, new_product
-from services.inventory.handlers import DEDUCT_STOCK
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.http.page_tokens import resolve_page_size
+from dockyard.participant.audit_trail_responses import trail_to_proto
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.grpc_command_execution import execute_batch
+from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.runtime.clock import Clock
+from dockyard.v1 import participant_pb2
+from dockyard.validation import validate_field
+from inventory.application import InventoryApplicationService
+from inventory.domain import DeductionLine, new_product
+from inventory.handlers import DEDUCT_STOCK
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.kernel.v1 import kernel_pb2
+from shop.money import Money
 
 PAGE_SIZE_MAX = 1000
 DEFAULT_PAGE_SIZE = 100

@@ -5,13 +5,13 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.http_app import idempotency_key
-from libs.edge.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.kernel.money import Money
-from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
-from services.inventory.application import InventoryApplicationService
-from services.inventory.domain import LINES_MAX, ON_HAND_MAX, QUANTITY_MAX, DeductionLine, new_product
-from services.inventory.handlers import DEDUCT_STOCK
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from inventory.application import InventoryApplicationService
+from inventory.domain import LINES_MAX, ON_HAND_MAX, QUANTITY_MAX, DeductionLine, new_product
+from inventory.handlers import DEDUCT_STOCK
+from shop.money import Money
 
 PAGE_SIZE_MAX = 1000
 PRODUCTS_MAX = 1000

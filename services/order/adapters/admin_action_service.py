@@ -9,20 +9,20 @@ from typing import Protocol
 
 from sqlalchemy import text
 
-from libs.kernel.errors import ConflictError, DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
-from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
-from libs.runtime.failpoints import failpoint
-from libs.saga.log import COMPENSATING, LogAppendRequest, LogConflictError, LogRecord
-from libs.saga.log_entries import Skipped
-from libs.saga.postgres_log import append_records
-from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import current_traceparent
-from services.order import domain
-from services.order.adapters.admin_queries import PostgresAdminQueries
-from services.order.adapters.unit_of_work import PostgresUnitOfWork, PostgresUnitOfWorkFactory
-from services.order.admin_action_rules import (
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import ConflictError, DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime.failpoints import failpoint
+from dockyard.saga.log import COMPENSATING, LogAppendRequest, LogConflictError, LogRecord
+from dockyard.saga.log_entries import Skipped
+from dockyard.saga.postgres_log import append_records
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import current_traceparent
+from order import domain
+from order.adapters.admin_queries import PostgresAdminQueries
+from order.adapters.unit_of_work import PostgresUnitOfWork, PostgresUnitOfWorkFactory
+from order.admin_action_rules import (
     build_evidence_claim,
     decide_log_entry,
     decide_saga_event,
@@ -30,7 +30,7 @@ from services.order.admin_action_rules import (
     validate_request,
     verify_evidence,
 )
-from services.order.admin_ports import (
+from order.admin_ports import (
     OUTCOME_BY_ACTION,
     REJECTED,
     AdminActionRecord,
@@ -42,9 +42,9 @@ from services.order.admin_ports import (
     SagaActionTarget,
     UncoordinatedActionTarget,
 )
-from services.order.choreography import ChoreographyStage, get_stage
-from services.order.domain import CHOREOGRAPHED, Order
-from services.order.ports import ChoreographyTransition, OrderStreamAppend
+from order.choreography import ChoreographyStage, get_stage
+from order.domain import CHOREOGRAPHED, Order
+from order.ports import ChoreographyTransition, OrderStreamAppend
 
 # One accepted action per idempotency key. A concurrent request with the same key blocks here until the first ends.
 INSERT_ACTION = text(

@@ -10,17 +10,17 @@ from datetime import datetime, timedelta
 
 from sqlalchemy import text
 
-from libs.kernel.errors import NotFoundError, UnavailableError
-from libs.kernel.field_constraints import validate_field
-from libs.runtime.clock import Clock
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection, Row
-from libs.saga import timeline
-from libs.saga.definition import Saga
-from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, SagaLog, StoredSaga
-from libs.saga.state_machine import SagaPhase, SagaState, current_step, fold
-from services.order.adapters.queries import PostgresOrderQueries
-from services.order.admin_ports import (
+from dockyard.db.connection import Connection, Row
+from dockyard.db.database import Database
+from dockyard.errors import NotFoundError, UnavailableError
+from dockyard.runtime.clock import Clock
+from dockyard.saga import timeline
+from dockyard.saga.definition import Saga
+from dockyard.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, SagaLog, StoredSaga
+from dockyard.saga.state_machine import SagaPhase, SagaState, current_step, fold
+from dockyard.validation import validate_field
+from order.adapters.queries import PostgresOrderQueries
+from order.admin_ports import (
     AdminActionPage,
     AdminActionRecord,
     AdminActionTarget,
@@ -30,8 +30,8 @@ from services.order.admin_ports import (
     UncoordinatedActionTarget,
     validate_state_filter,
 )
-from services.order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
-from services.order.saga import CANCELLATION, CHECKOUT_SAGAS
+from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
+from order.saga import CANCELLATION, CHECKOUT_SAGAS
 
 # Sorts after every action id.
 ACTION_ID_MAX = "act_~"

@@ -7,14 +7,14 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.kernel.errors import DockyardError
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime.clock import Clock
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.admin_ports import ParticipantEffectsReport
-from services.order.read_ports import HoldInterval, ParticipantTimeline, TimelineEntry, TimelineEntryKind
-from services.order.timeline import purged_placeholder
+from dockyard.errors import DockyardError
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.clock import Clock
+from dockyard.v1 import participant_pb2
+from order.adapters.participant_contracts import CONTRACTS
+from order.admin_ports import ParticipantEffectsReport
+from order.read_ports import HoldInterval, ParticipantTimeline, TimelineEntry, TimelineEntryKind
+from order.timeline import purged_placeholder
 
 # Timeout for checking an operator's evidence. A participant that does not respond counts as contradicting it.
 EVIDENCE_CHECK_TIMEOUT_SECONDS = 5.0

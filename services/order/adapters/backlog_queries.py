@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from libs.messaging.stream_partitioning import published_streams
+from dockyard.messaging.stream_partitioning import published_streams
 
 # Lag is the longest time since an active saga was updated. A healthy checkout finishes within seconds.
 SAGA_BACKLOG = text(

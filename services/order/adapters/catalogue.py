@@ -5,14 +5,14 @@ from collections.abc import Collection, Iterable, Sequence
 
 from sqlalchemy import text
 
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime.batch_sql import bigint_arrays, text_arrays
-from libs.runtime.batching import Batcher
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
-from services.order.ports import ListedProduct
+from dockyard.db.batch_sql import bigint_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.batching import Batcher
+from order.ports import ListedProduct
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 
 # How long a new order waits for missing products. Short, to leave most of the request's deadline for the checkout.
 INVENTORY_TIMEOUT_SECONDS = 2.0

@@ -7,10 +7,10 @@ from collections.abc import Collection, Sequence
 
 from sqlalchemy import Double, Integer, bindparam, text
 
-from libs.runtime.batch_sql import text_arrays, timestamp_arrays
-from libs.runtime.database_connection import Connection
-from services.order.choreography import COMPENSATION_DEADLINE_FACTOR, ChoreographyStage
-from services.order.ports import ChoreographyTransition, ConsumedCheckoutEvent, NewChoreography, StalledCheckout
+from dockyard.db.batch_sql import text_arrays, timestamp_arrays
+from dockyard.db.connection import Connection
+from order.choreography import COMPENSATION_DEADLINE_FACTOR, ChoreographyStage
+from order.ports import ChoreographyTransition, ConsumedCheckoutEvent, NewChoreography, StalledCheckout
 
 _TIMEOUT_PARAM = bindparam("seconds", type_=Double)
 _COMPENSATION_TIMEOUT_PARAM = bindparam("undo_seconds", type_=Double)

@@ -8,16 +8,16 @@ import msgspec
 from google.protobuf.message import Message
 from msgspec.structs import replace
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.choreography.event_mapping import CHECKOUTS_TOPIC
-from libs.eventsourcing.codec import EventCodec
-from libs.eventsourcing.store import RecordedEvent
-from libs.messaging.event_envelopes import OutgoingEvent
-from libs.runtime.clock import IdGenerator
-from libs.runtime.protobuf_mapping import to_message, to_timestamp
-from services.order import domain
-from services.order.ports import OrderStreamAppend
+from dockyard.choreography.event_mapping import CHECKOUTS_TOPIC
+from dockyard.eventsourcing.codec import EventCodec
+from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.grpc.protobuf_mapping import to_message, to_timestamp
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.runtime.clock import IdGenerator
+from order import domain
+from order.ports import OrderStreamAppend
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
 
 CODEC: EventCodec[domain.OrderEvent] = EventCodec({name: event for event, name in domain.EVENT_NAMES.items()})
 ORDERS_TOPIC = "orders"

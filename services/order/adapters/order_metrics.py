@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from libs.telemetry import metrics
-from services.order.domain import COORDINATIONS, OrderConfirmed, OrderRejected, OrderStatus
-from services.order.ports import OrderStreamAppend
+from dockyard.telemetry import metrics
+from order.domain import COORDINATIONS, OrderConfirmed, OrderRejected, OrderStatus
+from order.ports import OrderStreamAppend
 
 # An order that is cancelled while pending counts as placed, but has no duration sample.
 OUTCOME_BY_EVENT = {OrderConfirmed: OrderStatus.CONFIRMED, OrderRejected: OrderStatus.REJECTED}

@@ -10,12 +10,12 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from libs.eventsourcing.store import RecordedEvent
-from libs.kernel.money import Money
-from libs.runtime.batch_sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
-from libs.runtime.database_connection import Connection
-from services.order.adapters.event_codec import CODEC
-from services.order.domain import Address, Order, OrderPlaced, OrderStatus, create_order, evolve
+from dockyard.db.batch_sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.connection import Connection
+from dockyard.eventsourcing.store import RecordedEvent
+from order.adapters.event_codec import CODEC
+from order.domain import Address, Order, OrderPlaced, OrderStatus, create_order, evolve
+from shop.money import Money
 
 PROJECTION_NAME = "order_view"
 

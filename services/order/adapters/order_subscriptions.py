@@ -5,13 +5,13 @@ from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 
-from libs.kernel.errors import UnavailableError
-from libs.runtime.clock import Clock
-from libs.runtime.database import Database
-from libs.runtime.pg_notify import PgNotifyChannel
-from services.order.adapters.queries import PostgresOrderQueries
-from services.order.domain import Order
-from services.order.read_ports import OrderPredicate
+from dockyard.db.database import Database
+from dockyard.db.pg_notify import PgNotifyChannel
+from dockyard.errors import UnavailableError
+from dockyard.runtime.clock import Clock
+from order.adapters.queries import PostgresOrderQueries
+from order.domain import Order
+from order.read_ports import OrderPredicate
 
 # Polling is the fallback for a lost notification from another replica.
 POLL_INTERVAL_SECONDS = 1.0

@@ -3,14 +3,14 @@
 from collections.abc import Mapping
 from typing import Any
 
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from libs.participant.barrier import Operation
-from libs.runtime.protobuf_mapping import to_message
-from libs.saga.remote_participant import ParticipantGrpcTypes
-from services.order.saga import BookShipment, ChargeCard, DeductStock
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.participant.barrier import Operation
+from dockyard.saga.remote_participant import ParticipantGrpcTypes
+from order.saga import BookShipment, ChargeCard, DeductStock
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.kernel.v1 import kernel_pb2
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
+from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 
 
 def _encode_deduct_stock(body: DeductStock) -> Mapping[str, Any]:

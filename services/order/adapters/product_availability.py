@@ -9,16 +9,16 @@ from collections.abc import Callable, Sequence
 
 from sqlalchemy import Double, bindparam, text
 
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.kernel.errors import InDoubtError, NotFoundError, UnavailableError
-from libs.kernel.money import Money
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime.batch_sql import bigint_arrays, text_arrays
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock
-from libs.runtime.database import Database
-from libs.runtime.retry_loop import retry_forever
-from services.order.read_ports import ProductAvailabilityView
+from dockyard.db.batch_sql import bigint_arrays, text_arrays
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, NotFoundError, UnavailableError
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.retry_loop import retry_forever
+from order.read_ports import ProductAvailabilityView
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.money import Money
 
 # Timeout of a call to inventory. The circuit breaker does not count much shorter timeouts as failures.
 INVENTORY_TIMEOUT_SECONDS = 1.1

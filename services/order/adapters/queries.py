@@ -11,19 +11,19 @@ from typing import Any
 import msgspec
 from sqlalchemy import TextClause, text
 
-from libs.eventsourcing.position import START_POSITION
-from libs.eventsourcing.projection import Projector
-from libs.eventsourcing.store import PostgresEventStore, RecordedEvent
-from libs.kernel.errors import NotFoundError, UnavailableError
-from libs.kernel.money import Money
-from libs.runtime.batch_sql import text_arrays
-from libs.runtime.database import Database
-from libs.runtime.request_context import current_request
-from libs.telemetry.logs import get_logger
-from services.order.adapters.event_codec import DECODE_ERRORS, decode_order
-from services.order.adapters.order_projection import PROJECTION_NAME
-from services.order.domain import Address, Order, PricedLine
-from services.order.read_ports import OrderPage, OrderView, to_order_view
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.database import Database
+from dockyard.errors import NotFoundError, UnavailableError
+from dockyard.eventsourcing.position import START_POSITION
+from dockyard.eventsourcing.projection import Projector
+from dockyard.eventsourcing.store import PostgresEventStore, RecordedEvent
+from dockyard.runtime.request_context import current_request
+from dockyard.telemetry.logs import get_logger
+from order.adapters.event_codec import DECODE_ERRORS, decode_order
+from order.adapters.order_projection import PROJECTION_NAME
+from order.domain import Address, Order, PricedLine
+from order.read_ports import OrderPage, OrderView, to_order_view
+from shop.money import Money
 
 log = get_logger(__name__)
 

@@ -7,13 +7,13 @@ from collections.abc import Collection, Sequence
 
 from sqlalchemy import text
 
-from libs.participant.retention import ORDER_ID_PREFIX, idempotency_key_purge
-from libs.runtime.batch_sql import text_arrays
-from libs.runtime.clock import Clock
-from libs.runtime.database import Database
-from libs.runtime.purge import PurgeTask, purge_by_id_range
-from libs.runtime.settings import RetentionSettings
-from libs.saga.retention import PURGE_ENDED_SAGAS
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.database import Database
+from dockyard.db.purge import PurgeTask, purge_by_id_range
+from dockyard.participant.retention import ORDER_ID_PREFIX, idempotency_key_purge
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.settings import RetentionSettings
+from dockyard.saga.retention import PURGE_ENDED_SAGAS
 
 # Decided orders that have no unfinished saga or choreography. A later cancellation is a separate transaction, which
 # participants compensate from their business records.

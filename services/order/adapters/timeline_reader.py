@@ -2,16 +2,16 @@
 
 from sqlalchemy import text
 
-from libs.runtime.clock import Clock
-from libs.runtime.database import Database
-from libs.saga.log import SagaLog, StoredSaga
-from libs.telemetry.tracing import parse_trace_id
-from services.order.adapters.event_codec import CODEC, decode_order
-from services.order.adapters.queries import PostgresOrderQueries
-from services.order.choreography import ChoreographyStage
-from services.order.domain import CHOREOGRAPHED
-from services.order.read_ports import AuditTrailReader, OrderTimeline
-from services.order.timeline import (
+from dockyard.db.database import Database
+from dockyard.runtime.clock import Clock
+from dockyard.saga.log import SagaLog, StoredSaga
+from dockyard.telemetry.tracing import parse_trace_id
+from order.adapters.event_codec import CODEC, decode_order
+from order.adapters.queries import PostgresOrderQueries
+from order.choreography import ChoreographyStage
+from order.domain import CHOREOGRAPHED
+from order.read_ports import AuditTrailReader, OrderTimeline
+from order.timeline import (
     ChoreographyLogEntry,
     ChoreographyState,
     LocalTimelineData,

@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from libs.eventsourcing.store import (
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.eventsourcing.store import (
     AppendRequest,
     AppendResult,
     NewEvent,
@@ -17,23 +19,21 @@ from libs.eventsourcing.store import (
     RecordedEvent,
     VersionConflictResult,
 )
-from libs.kernel.money import Money
-from libs.messaging.outbox import Outbox
-from libs.participant.barrier import IdempotencyBarrier
-from libs.participant.postgres_barrier import PostgresBarrier
-from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
-from libs.runtime.failpoints import declare, failpoint
-from libs.saga.log import LogAppendRequest, SagaInstance
-from libs.saga.postgres_log import append_records, insert_sagas
-from services.order.adapters.catalogue import SELECT_PRICES, upsert_products
-from services.order.adapters.choreography_repository import HAS_STALLED, PostgresChoreographyRepository
-from services.order.adapters.event_codec import CODEC, DECODE_ERRORS, decode_order, to_integration_events
-from services.order.choreography import DEADLINE_SECONDS
-from services.order.domain import Order
-from services.order.ports import ListedProduct, NewSaga, OrderStreamAppend
-from services.order.saga import SAGAS
+from dockyard.messaging.outbox import Outbox
+from dockyard.participant.barrier import IdempotencyBarrier
+from dockyard.participant.postgres_barrier import PostgresBarrier
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.saga.log import LogAppendRequest, SagaInstance
+from dockyard.saga.postgres_log import append_records, insert_sagas
+from order.adapters.catalogue import SELECT_PRICES, upsert_products
+from order.adapters.choreography_repository import HAS_STALLED, PostgresChoreographyRepository
+from order.adapters.event_codec import CODEC, DECODE_ERRORS, decode_order, to_integration_events
+from order.choreography import DEADLINE_SECONDS
+from order.domain import Order
+from order.ports import ListedProduct, NewSaga, OrderStreamAppend
+from order.saga import SAGAS
+from shop.money import Money
 
 declare("order.commit.before", "order.commit.after")
 

@@ -8,12 +8,12 @@ refunded. See docs/coordination.md.
 from collections.abc import Sequence
 from datetime import datetime
 
-from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.runtime.clock import Clock
-from libs.telemetry.logs import get_logger
-from services.order.choreography import CHECKOUT_TIMED_OUT, ChoreographyStage
-from services.order.handlers import AbortCheckout, OrderWriteResult, execute_commands
-from services.order.ports import StalledCheckout, UnitOfWork, UnitOfWorkFactory
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry.logs import get_logger
+from order.choreography import CHECKOUT_TIMED_OUT, ChoreographyStage
+from order.handlers import AbortCheckout, OrderWriteResult, execute_commands
+from order.ports import StalledCheckout, UnitOfWork, UnitOfWorkFactory
 
 POLL_INTERVAL_SECONDS = 1.0
 BACKOFF_SECONDS_MAX = 10.0

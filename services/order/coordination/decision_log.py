@@ -8,16 +8,16 @@ returned. See docs/coordination.md.
 
 from collections.abc import Mapping, Sequence
 
-from libs.kernel.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
-from libs.participant.decision_log import DecisionPolicy, cancel_durably
-from libs.participant.transaction_outcome import TransactionOutcome
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock
-from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import current_traceparent
-from services.order.domain import Order, OrderStatus
-from services.order.handlers import AbortCheckout, OrderCommand, OrderWriteResult
-from services.order.read_ports import OrderQueries
+from dockyard.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
+from dockyard.participant.decision_log import DecisionPolicy, cancel_durably
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import current_traceparent
+from order.domain import Order, OrderStatus
+from order.handlers import AbortCheckout, OrderCommand, OrderWriteResult
+from order.read_ports import OrderQueries
 
 HOLD_EXPIRED = "hold-expired"
 

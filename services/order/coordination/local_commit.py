@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Sequence
 
-from libs.saga.local_step_commit import LocalStepCommit
-from libs.saga.log import LogAppendRequest, LogConflictError
-from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.handlers import OrderWriteResult, execute_commands
-from services.order.ports import UnitOfWorkFactory
+from dockyard.saga.local_step_commit import LocalStepCommit
+from dockyard.saga.log import LogAppendRequest, LogConflictError
+from order.coordination.local_participant import LocalOrderParticipant
+from order.handlers import OrderWriteResult, execute_commands
+from order.ports import UnitOfWorkFactory
 
 
 class SagaFinalStepCommitter:

@@ -1,12 +1,12 @@
 """The order service as a participant in its own sagas: it confirms, rejects and cancels orders."""
 
-from libs.kernel.errors import NotFoundError
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock
-from libs.saga.definition import SagaCommand
-from libs.saga.step_invoker import CommandContext
-from libs.telemetry.tracing import current_traceparent
-from services.order.handlers import (
+from dockyard.errors import NotFoundError
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.telemetry.tracing import current_traceparent
+from order.handlers import (
     CloseUnconfirmedOrder,
     ConfirmOrder,
     MarkOrderCancelled,

@@ -8,16 +8,16 @@ docs/coordination.md.
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from libs.kernel.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
-from libs.resilience.deadline import Deadline
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock
-from libs.saga.step_invoker import CommandContext, SagaParticipant
-from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import current_traceparent
-from services.order.domain import NAIVE, Order
-from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, OrderCommand, OrderWriteResult
-from services.order.saga import CHECKOUT, REMOTE_ACTIONS, CheckoutSagaInput, to_checkout_input
+from dockyard.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
+from dockyard.resilience.deadline import Deadline
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.saga.step_invoker import CommandContext, SagaParticipant
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import current_traceparent
+from order.domain import NAIVE, Order
+from order.handlers import CloseUnconfirmedOrder, ConfirmOrder, OrderCommand, OrderWriteResult
+from order.saga import CHECKOUT, REMOTE_ACTIONS, CheckoutSagaInput, to_checkout_input
 
 # The remote steps of the orchestrated checkout, in the same order.
 STEPS = tuple(CHECKOUT.step(effect.name) for effect in REMOTE_ACTIONS)

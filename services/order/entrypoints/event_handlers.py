@@ -5,23 +5,23 @@ from datetime import UTC
 from functools import partial
 from typing import Any
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.event_mapping import EVENT_TYPE_PREFIX, MESSAGE_TYPES, RuleMatch, match_rules
-from libs.choreography.key_ordered_batches import split_by_key
-from libs.kernel.errors import DockyardError, RejectedError
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.messaging.redelivery import AfterCommit
-from libs.runtime.clock import Clock
-from libs.telemetry.logs import get_logger
-from services.order.choreography import CONSUMED_EVENTS, RULES
-from services.order.handlers import (
+from dockyard.choreography.event_mapping import EVENT_TYPE_PREFIX, MESSAGE_TYPES, RuleMatch, match_rules
+from dockyard.choreography.key_ordered_batches import split_by_key
+from dockyard.errors import DockyardError, RejectedError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.redelivery import AfterCommit
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry.logs import get_logger
+from order.choreography import CONSUMED_EVENTS, RULES
+from order.handlers import (
     CloseUnconfirmedOrder,
     ConfirmOrder,
     MarkOrderShipped,
     OrderWriteResult,
     execute_commands,
 )
-from services.order.ports import ConsumedCheckoutEvent, UnitOfWorkFactory
+from order.ports import ConsumedCheckoutEvent, UnitOfWorkFactory
+from shop.events.v1 import events_pb2
 
 # Participant events only. The order service does not consume its own events.
 CHECKOUT_EVENT_TYPES = tuple(EVENT_TYPE_PREFIX + event for event in CONSUMED_EVENTS)

@@ -7,18 +7,18 @@ from typing import Any
 import grpc
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from libs.edge.page_tokens import decode_page_token, encode_page_token, resolve_page_size
-from libs.eventsourcing.position import parse_position
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import invalid_fields_error, validate_field, validate_timestamp, validate_version
-from libs.resilience.gcra import RateLimitPolicy
-from libs.resilience.rate_limiter import RateLimiter
-from libs.runtime.protobuf_mapping import to_message
-from services.order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
-from services.order.domain import LINES_MAX, Address, OrderLine
-from services.order.read_ports import OrderQueries, TimelineReader, to_order_view
+from dockyard.errors import InvalidRequestError
+from dockyard.eventsourcing.position import parse_position
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.http.page_tokens import decode_page_token, encode_page_token, resolve_page_size
+from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.resilience.rate_limiter import RateLimiter
+from dockyard.validation import invalid_fields_error, validate_field, validate_timestamp, validate_version
+from order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
+from order.domain import LINES_MAX, Address, OrderLine
+from order.read_ports import OrderQueries, TimelineReader, to_order_view
+from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import order_pb2, order_pb2_grpc
 
 WAIT_SECONDS_MAX = 60
 

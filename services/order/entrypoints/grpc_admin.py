@@ -4,17 +4,17 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.order.v1 import admin_pb2, admin_pb2_grpc
-from libs.edge.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token, resolve_page_size
-from libs.kernel.field_constraints import validate_field
-from libs.runtime.protobuf_mapping import to_message
-from services.order.admin_ports import (
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token, resolve_page_size
+from dockyard.validation import validate_field
+from order.admin_ports import (
     AdminActionRequest,
     AdminActionResult,
     AdminActionService,
     AdminActionType,
     AdminQueries,
 )
+from shop.order.v1 import admin_pb2, admin_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
 ActionRequestMessage = (

@@ -5,9 +5,9 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
-from libs.kernel.errors import InvalidRequestError
-from libs.participant.transaction_outcome import FinishedTransactionLookup, OutcomeResolver, TransactionOutcome
+from dockyard.errors import InvalidRequestError
+from dockyard.participant.transaction_outcome import FinishedTransactionLookup, OutcomeResolver, TransactionOutcome
+from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 
 # Participants send up to 100 ids per `Resolve` call and up to 1,000 per `ListEnded` call.
 TRANSACTIONS_MAX = 1000

@@ -5,10 +5,10 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.order.v1 import products_pb2, products_pb2_grpc
-from libs.kernel.field_constraints import validate_field
-from libs.runtime.protobuf_mapping import to_message
-from services.order.read_ports import ProductAvailabilityReader
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.validation import validate_field
+from order.read_ports import ProductAvailabilityReader
+from shop.order.v1 import products_pb2, products_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

@@ -4,10 +4,10 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.order.v1 import projections_pb2, projections_pb2_grpc
-from libs.eventsourcing.rebuild import ProjectionRebuilder
-from libs.kernel.field_constraints import validate_field
-from libs.runtime.protobuf_mapping import to_message
+from dockyard.eventsourcing.rebuild import ProjectionRebuilder
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.validation import validate_field
+from shop.order.v1 import projections_pb2, projections_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

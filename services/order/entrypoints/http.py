@@ -7,9 +7,9 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Depends, Header, Query, Request, Response
 from pydantic import Field
 
-from libs.edge.http_app import AFTER_HEADER, POSITION_HEADER, fingerprint, idempotency_key, parse_prefer_wait
-from libs.edge.http_normalisation import route_path
-from libs.edge.json_bodies import (
+from dockyard.eventsourcing.position import parse_position
+from dockyard.http.app import AFTER_HEADER, POSITION_HEADER, fingerprint, idempotency_key, parse_prefer_wait
+from dockyard.http.json_bodies import (
     PageToken,
     RequestBody,
     ResponseBody,
@@ -17,17 +17,17 @@ from libs.edge.json_bodies import (
     field_constraints,
     optional_field_constraints,
 )
-from libs.edge.openapi import OpenApiResponseHeader, document_responses
-from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
-from libs.eventsourcing.position import parse_position
-from libs.kernel.field_constraints import invalid_fields_error, validate_timestamp, validate_version
-from libs.resilience.admission_http import priority, rate_limit
-from libs.resilience.gcra import RateLimitPolicy
-from libs.runtime.request_context import Priority
-from services.order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
-from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, OrderLine, OrderStatus
-from services.order.handlers import OrderWriteResult
-from services.order.read_ports import OrderQueries, OrderView, TimelineEntryKind, TimelineReader, to_order_view
+from dockyard.http.normalisation import route_path
+from dockyard.http.openapi import OpenApiResponseHeader, document_responses
+from dockyard.http.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
+from dockyard.resilience.admission_http import priority, rate_limit
+from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.runtime.request_context import Priority
+from dockyard.validation import invalid_fields_error, validate_timestamp, validate_version
+from order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
+from order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, OrderLine, OrderStatus
+from order.handlers import OrderWriteResult
+from order.read_ports import OrderQueries, OrderView, TimelineEntryKind, TimelineReader, to_order_view
 
 Sku = Annotated[
     str, field_constraints("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])

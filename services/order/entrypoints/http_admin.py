@@ -7,8 +7,8 @@ from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 from starlette.convertors import Convertor, register_url_convertor
 
-from libs.edge.http_app import idempotency_key
-from libs.edge.json_bodies import (
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import (
     PageToken,
     RequestBody,
     ResponseBody,
@@ -16,8 +16,8 @@ from libs.edge.json_bodies import (
     field_constraints,
     optional_field_constraints,
 )
-from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
-from services.order.admin_ports import (
+from dockyard.http.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
+from order.admin_ports import (
     STATE_FILTERS,
     AdminActionRequest,
     AdminActionService,

@@ -3,9 +3,9 @@
 from fastapi import APIRouter, Response
 from pydantic import Field
 
-from libs.edge.json_bodies import ResponseBody, StrictJsonRoute
-from services.order.entrypoints.http import MoneyOut, Sku
-from services.order.read_ports import ProductAvailabilityReader
+from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
+from order.entrypoints.http import MoneyOut, Sku
+from order.read_ports import ProductAvailabilityReader
 
 DOCKYARD_STALE = "Dockyard-Stale"
 

@@ -5,9 +5,9 @@ from typing import Annotated
 from fastapi import APIRouter, Depends
 from pydantic import Field
 
-from libs.edge.http_app import idempotency_key
-from libs.edge.json_bodies import ResponseBody, StrictJsonRoute
-from libs.eventsourcing.rebuild import ProjectionRebuilder
+from dockyard.eventsourcing.rebuild import ProjectionRebuilder
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 
 
 class ProjectionRebuildProgressOut(ResponseBody):

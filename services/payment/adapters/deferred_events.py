@@ -9,15 +9,15 @@ from collections.abc import Sequence
 
 from sqlalchemy import text
 
-from libs.choreography.event_handler import ResultEventFactory
-from libs.choreography.event_mapping import MESSAGE_TYPES, RuleMatch
-from libs.kernel.errors import RejectedError
-from libs.messaging.outbox import Outbox
-from libs.participant.barrier import BarrierKey, Operation
-from libs.runtime.batch_sql import bytea_arrays, text_arrays
-from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.database_connection import Connection
-from services.payment.choreography import RULES
+from dockyard.choreography.event_handler import ResultEventFactory
+from dockyard.choreography.event_mapping import MESSAGE_TYPES, RuleMatch
+from dockyard.db.batch_sql import bytea_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.errors import RejectedError
+from dockyard.messaging.outbox import Outbox
+from dockyard.participant.barrier import BarrierKey, Operation
+from dockyard.runtime.clock import Clock, IdGenerator
+from payment.choreography import RULES
 
 # One row per barrier key: a duplicate that arrives before the payment is settled adds no second event.
 INSERT_DEFERRED_EVENTS = text(

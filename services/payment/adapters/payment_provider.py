@@ -8,14 +8,14 @@ from urllib.parse import quote
 import httpx
 import msgspec
 
-from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from libs.resilience.call_policy import CallPolicy
-from libs.resilience.circuit_breaker import BreakerConfig
-from libs.resilience.failure_classification import retry_after_seconds
-from libs.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientHttpClient
-from libs.runtime.envelope_encryption import DecryptionError, EnvelopeDecryptor, is_encrypted
-from services.payment.domain import AlreadyVoidedVerdict, ChargeApproval, ChargeDecline, Payment, ProviderVerdict
-from services.payment.ports import ManualActionRequiredError
+from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.resilience.call_policy import CallPolicy
+from dockyard.resilience.circuit_breaker import BreakerConfig
+from dockyard.resilience.failure_classification import retry_after_seconds
+from dockyard.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientHttpClient
+from dockyard.runtime.envelope_encryption import DecryptionError, EnvelopeDecryptor, is_encrypted
+from payment.domain import AlreadyVoidedVerdict, ChargeApproval, ChargeDecline, Payment, ProviderVerdict
+from payment.ports import ManualActionRequiredError
 
 SUCCESS_STATUSES = frozenset({200, 201})
 # The code of the response to an authorisation whose void arrived first.

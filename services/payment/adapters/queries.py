@@ -5,15 +5,15 @@ from datetime import UTC, datetime
 
 from sqlalchemy import text
 
-from libs.kernel.errors import InvalidRequestError, NotFoundError
-from libs.kernel.money import Money
-from libs.participant.audit_trail import AuditTrailLabels
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
-from libs.runtime.database import Database
-from services.payment.adapters.row_mapping import COLUMNS, payment_from_row
-from services.payment.domain import CHARGE, Payment
-from services.payment.ports import Account, LedgerPosting
+from dockyard.db.database import Database
+from dockyard.errors import InvalidRequestError, NotFoundError
+from dockyard.participant.audit_trail import AuditTrailLabels
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
+from payment.adapters.row_mapping import COLUMNS, payment_from_row
+from payment.domain import CHARGE, Payment
+from payment.ports import Account, LedgerPosting
+from shop.money import Money
 
 # Audit trail labels. A prepared charge needs no label of its own, because its authorisation is already committed.
 TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {

@@ -5,8 +5,8 @@ The `card_token` column holds either a plain or an encrypted token.
 
 from datetime import datetime
 
-from libs.kernel.money import Money
-from services.payment.domain import Payment, PaymentStatus
+from payment.domain import Payment, PaymentStatus
+from shop.money import Money
 
 COLUMNS = """
     payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status, created_at,

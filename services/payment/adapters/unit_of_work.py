@@ -4,9 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.participant.barrier import IdempotencyBarrier
-from libs.participant.unit_of_work import PostgresUnitOfWork
-from libs.runtime.batch_sql import (
+from dockyard.db.batch_sql import (
     RowLockingQuery,
     bigint_arrays,
     boolean_arrays,
@@ -14,12 +12,14 @@ from libs.runtime.batch_sql import (
     text_arrays,
     timestamp_arrays,
 )
-from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.database_connection import Connection
-from services.payment.adapters.deferred_events import DeferredEventPublisher
-from services.payment.adapters.row_mapping import COLUMNS, payment_from_row
-from services.payment.domain import LedgerEntry, Payment
-from services.payment.ports import NewPayment
+from dockyard.db.connection import Connection
+from dockyard.participant.barrier import IdempotencyBarrier
+from dockyard.participant.unit_of_work import PostgresUnitOfWork
+from dockyard.runtime.clock import Clock, IdGenerator
+from payment.adapters.deferred_events import DeferredEventPublisher
+from payment.adapters.row_mapping import COLUMNS, payment_from_row
+from payment.domain import LedgerEntry, Payment
+from payment.ports import NewPayment
 
 # Locks the batch's payments until the transaction ends. Locking in key order prevents deadlocks between batches.
 LOCK_PAYMENTS = RowLockingQuery(

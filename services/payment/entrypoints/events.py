@@ -8,22 +8,22 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from libs.choreography.event_handler import CommandBuilders, build_commands
-from libs.choreography.event_mapping import RuleMatch, match_rules, should_handle
-from libs.choreography.key_ordered_batches import split_by_key
-from libs.kernel.errors import DockyardError, RejectedError
-from libs.kernel.money import Money
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.messaging.redelivery import AfterCommit
-from libs.participant.barrier import BarrierKey
-from libs.participant.unit_of_work import UnitOfWorkFactory
-from libs.runtime.clock import Clock
-from services.payment.choreography import RULES
-from services.payment.commands import BeginCommand, build_charge_command, build_refund_command
-from services.payment.domain import new_payment
-from services.payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
-from services.payment.payment_worker import QueuedPayment
-from services.payment.ports import UnitOfWork
+from dockyard.choreography.event_handler import CommandBuilders, build_commands
+from dockyard.choreography.event_mapping import RuleMatch, match_rules, should_handle
+from dockyard.choreography.key_ordered_batches import split_by_key
+from dockyard.errors import DockyardError, RejectedError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.redelivery import AfterCommit
+from dockyard.participant.barrier import BarrierKey
+from dockyard.participant.unit_of_work import UnitOfWorkFactory
+from dockyard.runtime.clock import Clock
+from payment.choreography import RULES
+from payment.commands import BeginCommand, build_charge_command, build_refund_command
+from payment.domain import new_payment
+from payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
+from payment.payment_worker import QueuedPayment
+from payment.ports import UnitOfWork
+from shop.money import Money
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[BeginCommand]:

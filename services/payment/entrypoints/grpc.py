@@ -6,19 +6,19 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.edge.page_tokens import resolve_page_size
-from libs.kernel.errors import InDoubtError, InvalidRequestError
-from libs.kernel.field_constraints import validate_field
-from libs.kernel.money import Money
-from libs.participant.audit_trail_responses import trail_to_proto
-from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_command_execution import execute_batch
-from libs.participant.grpc_command_stream import CommandStreamHandler
-from libs.runtime.clock import Clock
-from libs.runtime.protobuf_mapping import to_message
-from services.payment.application import PaymentApplicationService
+from dockyard.errors import InDoubtError, InvalidRequestError
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.http.page_tokens import resolve_page_size
+from dockyard.participant.audit_trail_responses import trail_to_proto
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.grpc_command_execution import execute_batch
+from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.runtime.clock import Clock
+from dockyard.v1 import participant_pb2
+from dockyard.validation import validate_field
+from payment.application import PaymentApplicationService
+from shop.money import Money
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

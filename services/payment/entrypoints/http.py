@@ -6,13 +6,13 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.http_app import idempotency_key
-from libs.edge.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.page_tokens import PAGE_SIZE_MAX
-from libs.kernel.money import Money
-from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
-from services.payment.application import PaymentApplicationService
-from services.payment.domain import CHARGE, PaymentStatus
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.page_tokens import PAGE_SIZE_MAX
+from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from payment.application import PaymentApplicationService
+from payment.domain import CHARGE, PaymentStatus
+from shop.money import Money
 
 REFUND = "refund"
 

@@ -4,12 +4,12 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import TextClause, text
 
-from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.runtime.batch_sql import bigint_arrays, boolean_arrays, text_arrays
-from libs.runtime.clock import IdGenerator
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Rows
-from services.psp.domain import (
+from dockyard.db.batch_sql import bigint_arrays, boolean_arrays, text_arrays
+from dockyard.db.connection import Rows
+from dockyard.db.database import Database
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.runtime.clock import IdGenerator
+from psp.domain import (
     CaptureOrVoidRequest,
     Charge,
     ChargeRequest,

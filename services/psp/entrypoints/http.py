@@ -12,16 +12,16 @@ from opentelemetry import trace
 from pydantic import Field
 from starlette.types import Receive, Scope, Send
 
-from libs.edge.http_app import IDEMPOTENCY_KEY_LENGTH_MAX, idempotency_key
-from libs.edge.json_bodies import RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.openapi import problem_response_spec
-from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.edge.problem_details import problem_response
-from libs.kernel.errors import InvalidRequestError, OverloadedError, UnavailableError
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock
-from libs.telemetry.logs import get_logger
-from services.psp.domain import (
+from dockyard.errors import InvalidRequestError, OverloadedError, UnavailableError
+from dockyard.http.app import IDEMPOTENCY_KEY_LENGTH_MAX, idempotency_key
+from dockyard.http.json_bodies import RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.openapi import problem_response_spec
+from dockyard.http.page_tokens import decode_page_token, encode_page_token
+from dockyard.http.problem_details import problem_response
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry.logs import get_logger
+from psp.domain import (
     DECLINES,
     UNKNOWN_CARD,
     CaptureOrVoidRequest,
@@ -35,7 +35,7 @@ from services.psp.domain import (
     choose_behaviour,
     parse_card_kind,
 )
-from services.psp.ports import Queries
+from psp.ports import Queries
 
 AMOUNT_MAX = 10**15
 TEXT_LENGTH_MAX = 128

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.participant.unit_of_work import UnitOfWorkFactory
-from libs.runtime.database_connection import Connection
-from services.shipping.adapters.unit_of_work import ShippingUnitOfWork
+from dockyard.db.connection import Connection
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.participant.unit_of_work import UnitOfWorkFactory
+from shipping.adapters.unit_of_work import ShippingUnitOfWork
+from shop.events.v1 import events_pb2
 
 ORDER_CONFIRMED = events_pb2.OrderConfirmed.DESCRIPTOR.full_name
 

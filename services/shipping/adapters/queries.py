@@ -4,16 +4,16 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from libs.kernel.errors import NotFoundError
-from libs.participant.audit_trail import AuditTrailLabels
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
-from libs.runtime.database import Database
-from services.shipping.adapters.row_mapping import COLUMNS, shipment_from_row
-from services.shipping.domain import CarrierZoneCapacity
-from services.shipping.handlers import BOOK_SHIPMENT
-from services.shipping.ports import Shipment
+from dockyard.db.database import Database
+from dockyard.errors import NotFoundError
+from dockyard.participant.audit_trail import AuditTrailLabels
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
+from dockyard.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
+from shipping.adapters.row_mapping import COLUMNS, shipment_from_row
+from shipping.domain import CarrierZoneCapacity
+from shipping.handlers import BOOK_SHIPMENT
+from shipping.ports import Shipment
 
 TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
     BOOK_SHIPMENT: AuditTrailLabels(

@@ -2,8 +2,8 @@
 
 from datetime import date, datetime
 
-from services.shipping.domain import CarrierCapacitySlot, ShipmentStatus
-from services.shipping.ports import Shipment
+from shipping.domain import CarrierCapacitySlot, ShipmentStatus
+from shipping.ports import Shipment
 
 COLUMNS = """
     shipment_id, transaction_id, carrier_id, zone, ship_date, parcels, address::text, status, label, booked_at

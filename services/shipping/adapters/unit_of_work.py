@@ -6,18 +6,18 @@ from operator import itemgetter
 
 from sqlalchemy import text
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.messaging.event_envelopes import OutgoingEvent
-from libs.messaging.outbox import Outbox
-from libs.participant.barrier import IdempotencyBarrier
-from libs.participant.unit_of_work import PostgresUnitOfWork
-from libs.runtime.batch_sql import RowLockingQuery, date_arrays, integer_arrays, text_arrays, timestamp_arrays
-from libs.runtime.clock import IdGenerator
-from libs.runtime.database_connection import Connection
-from libs.runtime.protobuf_mapping import to_timestamp
-from services.shipping.adapters.row_mapping import COLUMNS, shipment_from_row
-from services.shipping.domain import CapacityKey, CarrierZoneCapacity
-from services.shipping.ports import NewShipment, Shipment
+from dockyard.db.batch_sql import RowLockingQuery, date_arrays, integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.connection import Connection
+from dockyard.grpc.protobuf_mapping import to_timestamp
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.messaging.outbox import Outbox
+from dockyard.participant.barrier import IdempotencyBarrier
+from dockyard.participant.unit_of_work import PostgresUnitOfWork
+from dockyard.runtime.clock import IdGenerator
+from shipping.adapters.row_mapping import COLUMNS, shipment_from_row
+from shipping.domain import CapacityKey, CarrierZoneCapacity
+from shipping.ports import NewShipment, Shipment
+from shop.events.v1 import events_pb2
 
 SHIPMENTS_TOPIC = "shipments"
 SOURCE = "/services/shipping"

@@ -1,12 +1,12 @@
 """Mapping from checkout events to shipping commands in the choreographed checkout."""
 
-from libs.choreography.event_handler import CommandBuilders
-from libs.choreography.event_mapping import RuleMatch
-from libs.participant.barrier import Operation
-from libs.participant.commands import ParticipantCommand
-from libs.runtime.clock import Clock
-from services.shipping.domain import Address
-from services.shipping.handlers import BookShipment, ShippingAction, build_booking_command, build_completion_command
+from dockyard.choreography.event_handler import CommandBuilders
+from dockyard.choreography.event_mapping import RuleMatch
+from dockyard.participant.barrier import Operation
+from dockyard.participant.commands import ParticipantCommand
+from dockyard.runtime.clock import Clock
+from shipping.domain import Address
+from shipping.handlers import BookShipment, ShippingAction, build_booking_command, build_completion_command
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[ParticipantCommand[ShippingAction]]:

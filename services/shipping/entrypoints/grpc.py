@@ -5,22 +5,22 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from libs.edge.page_tokens import resolve_page_size
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import validate_field
-from libs.participant.audit_trail_responses import trail_to_proto
-from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_command_execution import execute_batch
-from libs.participant.grpc_command_stream import CommandStreamHandler
-from libs.runtime.clock import Clock
-from libs.runtime.protobuf_mapping import to_message
-from services.shipping.application import ShippingApplicationService
-from services.shipping.domain import Address, CarrierZoneCapacity, ShipmentStatus
-from services.shipping.handlers import BOOK_SHIPMENT
-from services.shipping.ports import Shipment
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.http.page_tokens import resolve_page_size
+from dockyard.participant.audit_trail_responses import trail_to_proto
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.grpc_command_execution import execute_batch
+from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.runtime.clock import Clock
+from dockyard.v1 import participant_pb2
+from dockyard.validation import validate_field
+from shipping.application import ShippingApplicationService
+from shipping.domain import Address, CarrierZoneCapacity, ShipmentStatus
+from shipping.handlers import BOOK_SHIPMENT
+from shipping.ports import Shipment
+from shop.kernel.v1 import kernel_pb2
+from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

@@ -6,12 +6,12 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.http_app import idempotency_key
-from libs.edge.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.page_tokens import PAGE_SIZE_MAX
-from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
-from services.shipping.application import ZONES_MAX, ShippingApplicationService
-from services.shipping.domain import (
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.page_tokens import PAGE_SIZE_MAX
+from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from shipping.application import ZONES_MAX, ShippingApplicationService
+from shipping.domain import (
     PARCELS_MAX,
     PARCELS_PER_DAY_MAX,
     Address,
@@ -19,8 +19,8 @@ from services.shipping.domain import (
     ShipmentStatus,
     derive_shipment_id,
 )
-from services.shipping.handlers import BOOK_SHIPMENT
-from services.shipping.ports import Shipment
+from shipping.handlers import BOOK_SHIPMENT
+from shipping.ports import Shipment
 
 CANCEL_BOOKING = "cancel-booking"
 

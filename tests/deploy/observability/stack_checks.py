@@ -20,12 +20,12 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from opentelemetry.trace import Status, StatusCode
 from opentelemetry.util.types import AttributeValue
 
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard_contracts.events.v1 import events_pb2
-from libs.runtime.clock import SystemClock
-from libs.telemetry import names
-from libs.topology import SERVICE_NAMES
+from dockyard.runtime.clock import SystemClock
+from dockyard.telemetry import names
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from shop.events.v1 import events_pb2
 from tests.conftest import PlatformFactory
 from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import (

@@ -11,8 +11,8 @@ from typing import Any
 
 import httpx
 
-from dockyard.local.ports import free_port
-from libs.topology import HOST
+from dockyard.topology import HOST
+from dockyard_cli.local.ports import free_port
 from tests.deploy.external_tools import listening_probe, run_process
 
 ROOT = Path(__file__).parents[3]

@@ -2,9 +2,9 @@
 
 import re
 
-from libs.telemetry import metrics
-from libs.topology import SERVICES
-from services.order.adapters.participant_contracts import CONTRACTS
+from dockyard.telemetry import metrics
+from dockyard.topology import SERVICES
+from order.adapters.participant_contracts import CONTRACTS
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
 
 METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.platform_client import PlatformClient
 
 HERE = Path(__file__).parent

@@ -10,7 +10,7 @@ import httpx
 from opentelemetry import trace
 from opentelemetry.instrumentation.httpx import HTTPXClientInstrumentor
 
-from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
+from dockyard.participant.idempotent_batch_handler import IdempotentBatchHandler
 
 HTTPXClientInstrumentor().instrument()
 _execute = IdempotentBatchHandler.execute_no_wait

@@ -7,9 +7,9 @@ import asyncpg
 import pytest
 import pytest_asyncio
 
-from dockyard.audit import table_cursor
-from dockyard.audit.findings_accumulator import FindingsAccumulator
-from dockyard.audit.snapshot_reader import read_records
+from shop.audit import table_cursor
+from shop.audit.findings_accumulator import FindingsAccumulator
+from shop.audit.snapshot_reader import read_records
 from tests.conftest import DatabaseFactory
 
 SERVICES_DIR = Path(__file__).parents[3] / "services"

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from dockyard.local.options import PlatformOptions
+from dockyard_cli.local.options import PlatformOptions
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
 from tests.integration.coordination.harness import CoordinationHarness

@@ -12,20 +12,20 @@ from typing import Any
 
 import grpc
 
-from dockyard.local.polling import wait_until
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.choreography.event_mapping import EVENT_TYPE_PREFIX
-from libs.kernel.errors import RequestInProgressError
-from libs.kernel.money import Money
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.saga.remote_action import RemoteAction
-from libs.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO, ParticipantGrpcTypes
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.domain import Address, OrderLine
-from services.order.saga import REMOTE_ACTIONS, CheckoutSagaInput
+from dockyard.choreography.event_mapping import EVENT_TYPE_PREFIX
+from dockyard.errors import RequestInProgressError
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.saga.remote_action import RemoteAction
+from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO, ParticipantGrpcTypes
+from dockyard.v1 import participant_pb2
+from dockyard_cli.local.polling import wait_until
+from order.adapters.participant_contracts import CONTRACTS
+from order.domain import Address, OrderLine
+from order.saga import REMOTE_ACTIONS, CheckoutSagaInput
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
+from shop.money import Money
 from tests import checkout_event_helpers
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import NAIVE, OUTCOME_TIMEOUT_SECONDS, CoordinationHarness, expect

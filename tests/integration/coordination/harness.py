@@ -12,16 +12,16 @@ import asyncpg
 import httpx
 import redis
 
-from dockyard.audit.rules import GuaranteeViolation
-from dockyard.audit.runner import audit_databases
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.polling import wait_until
-from libs.messaging.event_envelopes import OutgoingEvent
-from libs.messaging.redis_streams import STREAM_PREFIX
-from libs.messaging.stream_partitioning import published_streams, stream_for
-from libs.messaging.topics import TOPICS
-from libs.runtime.clock import SystemClock
-from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.messaging.redis_streams import STREAM_PREFIX
+from dockyard.messaging.stream_partitioning import published_streams, stream_for
+from dockyard.messaging.topics import TOPICS
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.polling import wait_until
+from shop.audit.rules import GuaranteeViolation
+from shop.audit.runner import audit_databases
 from tests.checkout_event_helpers import insert_into_outbox
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key
 from tests.forked_service import ForkedService

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from libs.topology import MESSAGING_SERVICES, PARTICIPANTS
+from dockyard.topology import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.integration.coordination import contract_cases
 from tests.integration.coordination.conftest import open_harness

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from libs.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
-from libs.saga.executor import saga_failpoints
-from libs.topology import MESSAGING_SERVICES
-from services.order.domain import ORCHESTRATED, TCC, TWO_PHASE
-from services.order.saga import CHECKOUT_SAGAS
+from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
+from dockyard.saga.executor import saga_failpoints
+from dockyard.topology import MESSAGING_SERVICES
+from order.domain import ORCHESTRATED, TCC, TWO_PHASE
+from order.saga import CHECKOUT_SAGAS
 from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping
 
-from libs.edge.http_limits import MAX_BODY_BYTES
+from dockyard.http.limits import MAX_BODY_BYTES
 
 # Maps a description to the bytes to send and the statuses expected on that connection.
 RawHttpCases = Mapping[str, tuple[bytes, list[int]]]

@@ -11,11 +11,11 @@ import grpc
 import httpx
 from starlette.types import ASGIApp
 
-from libs.edge.grpc_client import create_channel
-from libs.edge.grpc_server import create_server
-from libs.edge.http_server import HttpServer, HttpServerOptions
-from libs.edge.serve import BackgroundTask, ServiceComponents
-from libs.runtime.grpc_connection_options import GrpcServerConnectionOptions
+from dockyard.grpc.client import create_channel
+from dockyard.grpc.server import create_server
+from dockyard.http.server import HttpServer, HttpServerOptions
+from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
+from dockyard.service.serve import BackgroundTask, ServiceComponents
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HTTP_OPTIONS = HttpServerOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)

@@ -11,30 +11,30 @@ import pytest
 import pytest_asyncio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from dockyard.drill.fault_proxy import FaultProxy
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge import grpc_multiplexer
-from libs.edge import grpc_server as server
-from libs.edge.grpc_client import create_channel
-from libs.edge.grpc_multiplexer import GrpcCommandMultiplexer, StreamLostError
-from libs.edge.grpc_server import create_server
-from libs.edge.grpc_stream_limits import STREAMS_MAX, GrpcStreamLimiter
-from libs.kernel.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
-from libs.participant import grpc_command_stream
-from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_command_execution import COMMANDS_MAX
-from libs.participant.grpc_command_stream import CommandStreamHandler
-from libs.resilience.deadline import Deadline
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime.clock import Clock, SystemClock
-from libs.saga.definition import SagaCommand
-from libs.saga.remote_participant import RemoteParticipant, create_remote_participant
-from libs.saga.step_invoker import CommandContext
-from libs.telemetry import metrics, names
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.domain import OrderLine
-from services.order.saga import DeductStock
+from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
+from dockyard.grpc import multiplexer as grpc_multiplexer
+from dockyard.grpc import server
+from dockyard.grpc.client import create_channel
+from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
+from dockyard.grpc.server import create_server
+from dockyard.grpc.stream_limits import STREAMS_MAX, GrpcStreamLimiter
+from dockyard.participant import grpc_command_stream
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.grpc_command_execution import COMMANDS_MAX
+from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.resilience.deadline import Deadline
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.remote_participant import RemoteParticipant, create_remote_participant
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.telemetry import metrics, names
+from dockyard.v1 import participant_pb2
+from order.adapters.participant_contracts import CONTRACTS
+from order.domain import OrderLine
+from order.saga import DeductStock
+from shop.drill.fault_proxy import FaultProxy
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until

@@ -8,10 +8,10 @@ import pytest
 import pytest_asyncio
 from fastapi import APIRouter, FastAPI
 
-from libs.edge.docs_pages import prefers_json
-from libs.edge.http_app import create_app
-from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
-from libs.edge.problem_types import PROBLEM_TYPES
+from dockyard.http.app import create_app
+from dockyard.http.docs_pages import prefers_json
+from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE
+from dockyard.http.problem_types import PROBLEM_TYPES
 
 ACCEPT_HTML = {"Accept": "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"}
 ACCEPT_JSON = {"Accept": "application/json"}

@@ -13,11 +13,11 @@ from fastapi.security import APIKeyQuery, OAuth2PasswordBearer, SecurityScopes
 from fastapi.sse import EventSourceResponse
 from pydantic import BaseModel
 
-from libs.edge.http_app import create_app
-from libs.edge.json_bodies import RequestBody, StrictJsonRoute
-from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
-from libs.kernel.errors import StartupError
-from libs.runtime.request_context import current_request
+from dockyard.errors import StartupError
+from dockyard.http.app import create_app
+from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
+from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE
+from dockyard.runtime.request_context import current_request
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

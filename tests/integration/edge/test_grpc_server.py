@@ -17,16 +17,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanKind, StatusCode
 
-from dockyard.drill.fault_proxy import FaultProxy
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.edge import grpc_client
-from libs.edge import grpc_server as server
-from libs.edge.grpc_client import call_unary, create_channel
-from libs.edge.grpc_errors import from_rpc_error
-from libs.edge.grpc_server import MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, create_server
-from libs.edge.grpc_stream_limits import STREAMS_MAX
-from libs.edge.sockets import stop_listening
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
@@ -34,10 +25,19 @@ from libs.kernel.errors import (
     RejectedError,
     UnavailableError,
 )
-from libs.runtime.clock import SystemClock
-from libs.runtime.grpc_connection_options import CONNECTION_AGE_SECONDS_MAX, GrpcServerConnectionOptions
-from libs.telemetry import metrics, names
-from libs.telemetry.tracing import current_traceparent, save_context
+from dockyard.grpc import client as grpc_client
+from dockyard.grpc import server
+from dockyard.grpc.client import call_unary, create_channel
+from dockyard.grpc.errors import from_rpc_error
+from dockyard.grpc.server import MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, create_server
+from dockyard.grpc.stream_limits import STREAMS_MAX
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.grpc_connection_options import CONNECTION_AGE_SECONDS_MAX, GrpcServerConnectionOptions
+from dockyard.runtime.sockets import stop_listening
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.tracing import current_traceparent, save_context
+from shop.drill.fault_proxy import FaultProxy
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
 from tests.tracing import in_trace
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until

@@ -16,9 +16,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 from pydantic import BaseModel, ConfigDict, Field
 
-from libs.edge.http_app import create_admin_app, create_app, idempotency_key
-from libs.edge.problem_details import PROBLEM_MEDIA_TYPE, Problem
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
@@ -28,9 +26,11 @@ from libs.kernel.errors import (
     RequestInProgressError,
     UnavailableError,
 )
-from libs.runtime import lag_registry
-from libs.telemetry import metrics, names
-from libs.telemetry.tracing import save_context
+from dockyard.http.app import create_admin_app, create_app, idempotency_key
+from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
+from dockyard.runtime import lag_registry
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.tracing import save_context
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -8,9 +8,9 @@ import pytest
 import pytest_asyncio
 from fastapi import APIRouter, FastAPI
 
-from libs.edge.http_app import create_app
-from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
-from libs.telemetry import metrics, names
+from dockyard.http.app import create_app
+from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE
+from dockyard.telemetry import metrics, names
 from tests.integration.edge.servers import serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

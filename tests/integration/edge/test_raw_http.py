@@ -13,10 +13,10 @@ import pytest
 from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
-from libs.edge.http_app import create_app, idempotency_key
-from libs.edge.http_limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
-from libs.edge.json_bodies import RequestBody, StrictJsonRoute
-from libs.edge.problem_details import PROBLEM_MEDIA_TYPE, Problem
+from dockyard.http.app import create_app, idempotency_key
+from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
+from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
+from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
 from tests.integration.edge.raw_http_cases import (
     CASE_GROUPS,
     CHUNKED,

@@ -9,13 +9,13 @@ import pytest
 from fastapi import APIRouter
 from google.protobuf.empty_pb2 import Empty
 
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from libs.edge.grpc_client import call_unary
-from libs.edge.http_app import create_admin_app, create_app
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import Priority, RequestContext, current_request, use_request_context
-from libs.telemetry import metrics, names
+from dockyard.grpc.client import call_unary
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import Priority, RequestContext, current_request, use_request_context
+from dockyard.telemetry import metrics, names
+from shop.inventory.v1 import inventory_pb2
 from tests.integration.edge.servers import serve_grpc, serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -4,8 +4,8 @@ import socket
 
 import pytest
 
-from dockyard.local.ports import free_port
-from libs.edge.sockets import bind_http, disable_defer_accept
+from dockyard.runtime.sockets import bind_http, disable_defer_accept
+from dockyard_cli.local.ports import free_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 

@@ -2,7 +2,7 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from libs.runtime.database import Database
+from dockyard.db.database import Database
 from tests.conftest import DatabaseFactory
 from tests.integration.eventsourcing.event_store_helpers import create_schema
 

@@ -6,9 +6,10 @@ from datetime import UTC, datetime
 
 import asyncpg
 
-from libs.eventsourcing.position import START_POSITION
-from libs.eventsourcing.projection_updater import PROJECTIONS_DDL
-from libs.eventsourcing.store import (
+from dockyard.db.database import Database
+from dockyard.eventsourcing.position import START_POSITION
+from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
+from dockyard.eventsourcing.store import (
     EVENTS_DDL,
     AppendRequest,
     AppendResult,
@@ -17,7 +18,6 @@ from libs.eventsourcing.store import (
     PostgresEventStore,
     VersionConflictResult,
 )
-from libs.runtime.database import Database
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

@@ -8,14 +8,14 @@ import pytest_asyncio
 from asyncpg import UndefinedTableError
 from sqlalchemy import text
 
-from libs.eventsourcing import projection, projection_updater
-from libs.eventsourcing.projection import Projector
-from libs.eventsourcing.store import RecordedEvent
-from libs.kernel.errors import InvalidRequestError, UnavailableError
-from libs.runtime.clock import SystemClock
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
-from libs.telemetry import metrics, names
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import InvalidRequestError, UnavailableError
+from dockyard.eventsourcing import projection, projection_updater
+from dockyard.eventsourcing.projection import Projector
+from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.runtime.clock import SystemClock
+from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.eventsourcing.event_store_helpers import (
     append_events,

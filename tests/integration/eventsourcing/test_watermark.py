@@ -8,9 +8,15 @@ from typing import Any, cast
 
 import pytest
 
-from libs.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, VersionConflictResult
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.eventsourcing.store import (
+    AppendRequest,
+    AppendResult,
+    NewEvent,
+    PostgresEventStore,
+    VersionConflictResult,
+)
 from tests.conftest import DatabaseFactory
 from tests.integration.eventsourcing.event_store_helpers import (
     NOON,

@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 
-from dockyard_contracts.inventory.v1 import inventory_pb2_grpc
-from services.inventory.config import InventorySettings
-from services.inventory.main import PROCESS
+from inventory.config import InventorySettings
+from inventory.main import PROCESS
+from shop.inventory.v1 import inventory_pb2_grpc
 from tests.integration.edge.servers import serve_components
 
 

@@ -3,14 +3,12 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import ParticipantCommand
-from libs.participant.service_assembly import ParticipantResources
-from services.inventory.config import InventorySettings
-from services.inventory.domain import DeductionLine, new_product
-from services.inventory.handlers import (
+from dockyard.participant.barrier import BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import ParticipantCommand
+from dockyard.participant.service_assembly import ParticipantResources
+from inventory.config import InventorySettings
+from inventory.domain import DeductionLine, new_product
+from inventory.handlers import (
     CreateProducts,
     InventoryAction,
     InventoryCommandResult,
@@ -18,7 +16,9 @@ from services.inventory.handlers import (
     build_completion_command,
     build_deduct_command,
 )
-from services.inventory.main import MIGRATIONS, InventoryComponents
+from inventory.main import MIGRATIONS, InventoryComponents
+from shop.events.v1 import events_pb2
+from shop.money import Money
 from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
 
 __all__ = ["MIGRATIONS", "InventoryHarness", "open_inventory"]

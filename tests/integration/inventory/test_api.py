@@ -8,18 +8,18 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge.grpc_client import call_unary
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     IdempotencyKeyReusedError,
     InvalidRequestError,
     NotFoundError,
     RejectedError,
 )
-from libs.kernel.field_constraints import FIELD_CONSTRAINTS
+from dockyard.grpc.client import call_unary
+from dockyard.v1 import participant_pb2
+from dockyard.validation import FIELD_CONSTRAINTS
+from shop.inventory.v1 import inventory_pb2
+from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.api_harness import InventoryApiClients, serve_inventory
 from tests.integration.inventory.harness import MIGRATIONS

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
 from tests.checkout_event_helpers import make_event as make_peer_event
 from tests.checkout_event_helpers import publish
 from tests.integration.inventory.api_harness import serve_inventory

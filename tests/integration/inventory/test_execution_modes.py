@@ -7,11 +7,11 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge.grpc_client import call_unary
-from libs.kernel.errors import InvalidRequestError
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc.client import call_unary
+from dockyard.v1 import participant_pb2
+from shop.inventory.v1 import inventory_pb2
+from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.api_harness import InventoryApiClients, serve_inventory
 from tests.integration.inventory.harness import MIGRATIONS

@@ -8,15 +8,15 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import IdempotencyKeyReusedError, LockTimeoutError, RejectedError, UnavailableError
-from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, Operation
-from libs.participant.command_options import CommandOptions
-from libs.participant.commands import ParticipantCommand, batch_key
-from libs.resilience.deadline import Deadline
-from libs.runtime.batching import Batcher
-from services.inventory.domain import DeductionLine, Product, new_product
-from services.inventory.handlers import InventoryAction, InventoryCommandResult, ReceiveStock, build_command
+from dockyard.errors import IdempotencyKeyReusedError, LockTimeoutError, RejectedError, UnavailableError
+from dockyard.participant.barrier import BarrierKey, Operation
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.commands import ParticipantCommand, batch_key
+from dockyard.resilience.deadline import Deadline
+from dockyard.runtime.batching import Batcher
+from inventory.domain import DeductionLine, Product, new_product
+from inventory.handlers import InventoryAction, InventoryCommandResult, ReceiveStock, build_command
+from shop.money import Money
 from tests.integration.inventory.harness import (
     InventoryHarness,
     confirm,

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from libs.participant.barrier import ExecutionMode
-from libs.participant.command_options import CommandOptions
-from services.inventory.handlers import InventoryCommandResult
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.command_options import CommandOptions
+from inventory.handlers import InventoryCommandResult
 from tests.integration.inventory.harness import (
     InventoryHarness,
     build_lines,

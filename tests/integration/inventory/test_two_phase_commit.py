@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import InvalidRequestError, LockTimeoutError, UnavailableError
-from libs.participant.barrier import ExecutionMode
-from libs.participant.command_options import CommandOptions
-from libs.participant.commands import PREPARED_ID_LENGTH_MAX
-from services.inventory.domain import DeductionLine
-from services.inventory.handlers import InventoryCommandResult
+from dockyard.errors import InvalidRequestError, LockTimeoutError, UnavailableError
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.commands import PREPARED_ID_LENGTH_MAX
+from inventory.domain import DeductionLine
+from inventory.handlers import InventoryCommandResult
 from tests.integration.inventory.harness import (
     InventoryHarness,
     confirm,

@@ -4,8 +4,8 @@ import os
 
 import asyncpg
 
-from dockyard.load.sql_baseline import DDL_BY_SERVICE, measure_baseline
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from shop.load.sql_baseline import DDL_BY_SERVICE, measure_baseline
 from tests.conftest import DatabaseFactory
 
 

@@ -18,9 +18,9 @@ from typing import NamedTuple
 
 import pytest
 
-from dockyard.cli import main
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.cli import main
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
 from tests.conftest import PlatformFactory
 from tests.integration.local.test_platform_cli import DOCKYARD, clean_environ
 from tests.waiting import eventually
@@ -149,8 +149,8 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "audit --settle-seconds 0": ("{order}", "no-live-shipment"),
     "logs order": ("{order}",),
     "logs {order}": ("{order}",),
-    "call {grpc}": ("dockyard.inventory.v1.InventoryService/GetProduct",),
-    'call {grpc} dockyard.inventory.v1.InventoryService/GetProduct {{"sku":"lamp"}}': ('"sku": "lamp"',),
+    "call {grpc}": ("shop.inventory.v1.InventoryService/GetProduct",),
+    'call {grpc} shop.inventory.v1.InventoryService/GetProduct {{"sku":"lamp"}}': ('"sku": "lamp"',),
     "up": ("{home}",),
 }  # fmt: skip
 # The exit codes that differ from 0. `status` reports the stalled cancellation as a problem only after a while.
@@ -202,7 +202,7 @@ def test_operator_text_is_displayed_escaped(cli: CliHarness) -> None:
         ("audit --home {home}/nowhere", 1, "not-up"),
         ("status --home {home}/state.json", 3, "environment"),
         ("call {grpc} a.B/C", 1, "not-found"),
-        ("call {grpc} dockyard.inventory.v1.InventoryService/GetProduct", 1, "INVALID_ARGUMENT"),
+        ("call {grpc} shop.inventory.v1.InventoryService/GetProduct", 1, "INVALID_ARGUMENT"),
     ],
 )
 def test_errors_are_printed_as_text_or_json(cli: CliHarness, command: str, exit_code: int, code: str) -> None:

@@ -10,9 +10,9 @@ import asyncpg
 import pytest
 import pytest_asyncio
 
-from dockyard.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
-from dockyard.local.errors import HostEnvironmentError
-from libs.runtime.migrate import migrate
+from dockyard.db.migrate import migrate
+from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
+from dockyard_cli.local.errors import HostEnvironmentError
 
 MIGRATION = """
 from alembic import op

@@ -6,13 +6,13 @@ from pathlib import Path
 import httpx
 import pytest
 
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.polling import wait_until
-from dockyard.local.status import get_local_status
-from libs.runtime.clock import SystemClock
-from libs.runtime.process_liveness import is_alive
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.process_liveness import is_alive
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.status import get_local_status
 from tests.conftest import private_port_offset
 from tests.disk_full_helpers import fill_disk, small_disk
 from tests.waiting import WAIT_TIMEOUT_SECONDS

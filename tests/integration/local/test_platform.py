@@ -15,20 +15,20 @@ import asyncpg
 import httpx
 import pytest
 
-from dockyard.commands.platform import restart
-from dockyard.local import state
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
-from dockyard.local.platform_home import PlatformHomeDirectory
-from dockyard.local.polling import wait_until
-from dockyard.local.ports import is_free
-from dockyard.local.processes import wait_for_exit
-from dockyard.local.status import get_local_status
-from libs.kernel.errors import NotFoundError
-from libs.runtime.clock import SystemClock
-from libs.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
-from libs.topology import SERVICE_NAMES
+from dockyard.errors import NotFoundError
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.commands.platform import restart
+from dockyard_cli.local import state
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.ports import is_free
+from dockyard_cli.local.processes import wait_for_exit
+from dockyard_cli.local.status import get_local_status
 from tests.conftest import PlatformFactory, private_port_offset
 from tests.temp_databases import TempDatabaseManager
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -307,8 +307,8 @@ def test_platform_stops_when_its_parent_is_killed(unstarted: tuple[LocalPlatform
 import shutil
 import signal
 from pathlib import Path
-from dockyard.local.options import PlatformOptions
-from dockyard.local.platform import LocalPlatform
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
 platform = LocalPlatform.open(Path({str(platform.home.path)!r}))
 platform.up(PlatformOptions(**{fields!r}), stop_with_parent=True)
 print("up", flush=True)

@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from dockyard.local.service_config import services_at_offset
-from libs.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard_cli.local.service_config import services_at_offset
 from tests import forked_module_runner
 from tests.conftest import private_port_offset
 
-DOCKYARD = (sys.executable, "-m", "dockyard")
+DOCKYARD = (sys.executable, "-m", "dockyard_cli")
 COMMAND_TIMEOUT_SECONDS = 120
 
 
@@ -37,7 +37,7 @@ def clean_environ(**variables: str) -> dict[str, str]:
 
 def run_cli(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]":
     return forked_module_runner.run(
-        "dockyard", *arguments, environ=clean_environ(**variables), timeout_seconds=COMMAND_TIMEOUT_SECONDS
+        "dockyard_cli", *arguments, environ=clean_environ(**variables), timeout_seconds=COMMAND_TIMEOUT_SECONDS
     )
 
 
@@ -237,6 +237,6 @@ def test_service_logs_include_all_replicas(home: Path) -> None:
 
 def test_cli_startup_imports_no_heavy_modules() -> None:
     heavy = ["sqlalchemy", "grpc", "fastapi", "asyncpg", "redis", "opentelemetry", "alembic", "rich.table"]
-    code = "import dockyard.cli, sys; dockyard.cli.create_app(); print(*sys.modules)"
+    code = "import dockyard_cli.cli, sys; dockyard_cli.cli.create_app(); print(*sys.modules)"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert not set(heavy) & set(result.stdout.split())

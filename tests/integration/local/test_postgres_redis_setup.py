@@ -13,13 +13,13 @@ import asyncpg
 import pytest
 import redis.asyncio as redis_client
 
-from dockyard.local import postgres
-from dockyard.local.child_process import ChildProcessCommand, start_child
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.install_servers import CONDA_COMMANDS, install_from_conda, install_wheels
-from dockyard.local.os_user import server_user
-from dockyard.local.ports import free_port
-from dockyard.local.postgres import (
+from dockyard_cli.local import postgres
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.install_servers import CONDA_COMMANDS, install_from_conda, install_wheels
+from dockyard_cli.local.os_user import server_user
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.postgres import (
     PID_FILE,
     PostgresBinaries,
     PostgresConfig,
@@ -28,8 +28,8 @@ from dockyard.local.postgres import (
     init_data_directory,
     start_postgres,
 )
-from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
-from dockyard.local.server_executables import WHEEL_BIN_DIRS, search_directories
+from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard_cli.local.server_executables import WHEEL_BIN_DIRS, search_directories
 
 # The search path on which the test session finds its own servers.
 PATH = os.environ["PATH"]

@@ -12,20 +12,20 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local import process_monitor
-from dockyard.local.child_process import ChildProcessCommand, start_child
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.process_monitor import (
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.process_liveness import is_alive
+from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard_cli.local import process_monitor
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.process_monitor import (
     START_ATTEMPTS_MAX,
     ChildExitWatcher,
     Process,
     RestartingProcessMonitor,
     SupervisedProcessSpec,
 )
-from dockyard.local.state import RecordedProcessState
-from libs.runtime.clock import SystemClock
-from libs.runtime.process_liveness import is_alive
-from libs.runtime.restart_policy import RestartPolicy
+from dockyard_cli.local.state import RecordedProcessState
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 FAST_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.child_process import ChildProcessCommand, start_child
-from dockyard.local.polling import wait_until
-from dockyard.local.processes import resource_usage, send_signal, wait_for_exit
-from libs.runtime.clock import SystemClock
-from libs.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.processes import resource_usage, send_signal, wait_for_exit
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
@@ -113,8 +113,8 @@ def test_child_exits_when_its_parent_is_killed(tmp_path: Path, *, as_server_user
     parent_script = f"""
 import signal, sys
 from pathlib import Path
-from dockyard.local.os_user import server_user
-from dockyard.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.os_user import server_user
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 user = server_user() if {as_server_user} else None
 argv = ["/bin/sh", "-c", "echo ready; while :; do sleep 3600; done"]
 log = Path({str(tmp_path / "log")!r})

@@ -9,14 +9,14 @@ import grpc
 import httpx
 import pytest_asyncio
 
-from dockyard_contracts.order.v1 import projections_pb2, projections_pb2_grpc
-from libs.edge.grpc_client import call_unary
-from libs.edge.http_app import create_admin_app
-from libs.eventsourcing.rebuild import ProjectionRebuilder
-from libs.runtime.clock import SystemClock
-from services.order.adapters import order_projection
-from services.order.entrypoints import http_projections
-from services.order.entrypoints.grpc_projections import ProjectionRebuildServicer
+from dockyard.eventsourcing.rebuild import ProjectionRebuilder
+from dockyard.grpc.client import call_unary
+from dockyard.http.app import create_admin_app
+from dockyard.runtime.clock import SystemClock
+from order.adapters import order_projection
+from order.entrypoints import http_projections
+from order.entrypoints.grpc_projections import ProjectionRebuildServicer
+from shop.order.v1 import projections_pb2, projections_pb2_grpc
 from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_grpc, serve_http
@@ -48,7 +48,7 @@ async def run_rebuild(admin_api: httpx.AsyncClient, *arguments: str) -> tuple[in
     url = str(admin_api.base_url).rstrip("/")
     result = await asyncio.to_thread(
         forked_module_runner.run,
-        "dockyard",
+        "dockyard_cli",
         "rebuild-projection",
         *arguments,
         environ=clean_environ(DOCKYARD_ADMIN_URL=url),

@@ -12,15 +12,15 @@ from urllib.parse import quote, urlsplit
 import asyncpg
 import pytest
 
-from dockyard.audit.runner import audit_databases
-from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from dockyard.local.database_provisioning import can_connect, provision_databases
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.preflight import check_redis
-from dockyard.remote_deployment import RemoteDeployment, audit_database_urls
-from libs.runtime.clock import SystemClock
-from libs.runtime.migrate import migrate
-from libs.topology import SERVICES
+from dockyard.db.migrate import migrate
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import SERVICES
+from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.local.database_provisioning import can_connect, provision_databases
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.preflight import check_redis
+from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
+from shop.audit.runner import audit_databases
 from tests.integration.local.test_platform_cli import error_message, run_cli
 from tests.temp_databases import RUN_ID, TempDatabaseManager
 

@@ -34,7 +34,7 @@ class TransactionCliRunner:
     async def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
         return await asyncio.to_thread(
             forked_module_runner.run,
-            "dockyard",
+            "dockyard_cli",
             "tx",
             *arguments,
             environ=self._environ,

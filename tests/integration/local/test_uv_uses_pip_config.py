@@ -65,7 +65,7 @@ def install(directory: Path, pip_conf: str = "", **variables: str) -> str:
         "requirements.txt",
     ]
     result = subprocess.run(
-        [sys.executable, "-m", "dockyard.local.uv_pip", "install", *options],
+        [sys.executable, "-m", "dockyard_cli.local.uv_pip", "install", *options],
         cwd=directory,
         env={**environ, **NO_INTERNET, **variables},
         capture_output=True,

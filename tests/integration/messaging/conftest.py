@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import asyncpg
 import pytest_asyncio
 
-from libs.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 

@@ -10,16 +10,16 @@ import asyncpg
 from redis.asyncio import Redis
 from sqlalchemy import text
 
-from libs.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
-from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
-from libs.messaging.outbox import Outbox
-from libs.messaging.redelivery import RedeliveryWorker
-from libs.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
-from libs.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
-from libs.messaging.stream_partitioning import stream_for
-from libs.runtime.clock import Clock
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
+from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+from dockyard.messaging.outbox import Outbox
+from dockyard.messaging.redelivery import RedeliveryWorker
+from dockyard.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
+from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
+from dockyard.messaging.stream_partitioning import stream_for
+from dockyard.runtime.clock import Clock
 from tests.fakes.manual_clock import ManualClock
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS

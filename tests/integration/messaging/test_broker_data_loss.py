@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from redis.asyncio import Redis
 
-from libs.kernel.errors import UnavailableError
-from libs.messaging.redis_streams import METADATA_PREFIX
+from dockyard.errors import UnavailableError
+from dockyard.messaging.redis_streams import METADATA_PREFIX
 from tests.integration.messaging.harness import (
     GROUPS,
     INVENTORY_GROUP,

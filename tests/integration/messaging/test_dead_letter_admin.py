@@ -7,11 +7,11 @@ import asyncpg
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.messages.v1 import messages_pb2, messages_pb2_grpc
-from libs.edge.dead_letter_admin import DEAD_LETTERED, DEFERRED, OperatorAuditInfo
-from libs.edge.grpc_client import call_unary
-from libs.kernel.errors import InvalidRequestError, NotFoundError
-from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from dockyard.errors import InvalidRequestError, NotFoundError
+from dockyard.grpc.client import call_unary
+from dockyard.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from dockyard.messaging.dead_letter_types import DEAD_LETTERED, DEFERRED, OperatorAuditInfo
+from dockyard.v1 import messages_pb2, messages_pb2_grpc
 from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_admin
@@ -104,7 +104,7 @@ EXTRA_SETTINGS: Mapping[str, Mapping[str, str]] = {
 async def test_every_service_serves_dead_letters_over_rest_and_grpc(
     service: str, make_database: DatabaseFactory
 ) -> None:
-    main = import_module(f"services.{service}.main")
+    main = import_module(f"{service}.main")
     url = await make_database(service, main.MIGRATIONS)
     await _execute(url, INSERT_DEAD_LETTERS)
     values = {"database_url": url, "http_port": 1, "admin_http_port": 1, **EXTRA_SETTINGS.get(service, {})}

@@ -8,14 +8,14 @@ from functools import partial
 import pytest
 from asyncpg import UndefinedTableError
 
-from libs.kernel.errors import InDoubtError, LockTimeoutError, UnavailableError
-from libs.messaging.consumer import CONFLICT_BACKOFF_SECONDS, LOCK_TIMEOUT_MS
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.messaging.inbox import Inbox
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import UNREAD_EVENTS_MAX, OutboxRelay
-from libs.messaging.stream_partitioning import published_streams
-from libs.runtime.database_connection import Connection
+from dockyard.db.connection import Connection
+from dockyard.errors import InDoubtError, LockTimeoutError, UnavailableError
+from dockyard.messaging.consumer import CONFLICT_BACKOFF_SECONDS, LOCK_TIMEOUT_MS
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.inbox import Inbox
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.relay import UNREAD_EVENTS_MAX, OutboxRelay
+from dockyard.messaging.stream_partitioning import published_streams
 from tests.integration.messaging.harness import (
     GROUPS,
     INSERT_EFFECT,
@@ -262,7 +262,7 @@ async def test_unread_events_in_the_broker_are_bounded_per_stream(
     harness: MessagingHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     share = 10
-    monkeypatch.setattr("libs.messaging.relay.UNREAD_EVENTS_MAX", share * len(published_streams("order")))
+    monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", share * len(published_streams("order")))
     assert share < UNREAD_EVENTS_MAX
     await harness.send(*numbered_events(25), ("other", "ord_2"))
     await harness.publish()

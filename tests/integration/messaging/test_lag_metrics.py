@@ -3,11 +3,11 @@
 import pytest
 from redis.asyncio import Redis
 
-from libs.kernel.errors import UnavailableError
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import OutboxRelay
-from libs.telemetry import names
-from libs.telemetry.metrics import REGISTRY
+from dockyard.errors import UnavailableError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.relay import OutboxRelay
+from dockyard.telemetry import names
+from dockyard.telemetry.metrics import REGISTRY
 from tests.integration.messaging.harness import INVENTORY_GROUP, SHIPPING_GROUP, MessagingHarness, numbered_events
 from tests.redis_namespace import NAMESPACE
 

@@ -6,10 +6,10 @@ from functools import partial
 import pytest
 from sqlalchemy import text
 
-from libs.kernel.errors import UnavailableError
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.messaging.redelivery import FAILURES_MAX
-from libs.runtime.database_connection import Connection
+from dockyard.db.connection import Connection
+from dockyard.errors import UnavailableError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.redelivery import FAILURES_MAX
 from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
 from tests.integration.messaging.test_ordering import writer_connection
 

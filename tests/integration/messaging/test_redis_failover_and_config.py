@@ -13,14 +13,14 @@ import trustme
 from redis import exceptions
 from redis.asyncio import Redis
 
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.ports import free_port
-from dockyard.local.preflight import check_redis
-from dockyard.local.redis import find_redis
-from libs.kernel.errors import StartupError, UnavailableError
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis, unsupported_configuration
-from libs.topology import HOST
+from dockyard.errors import StartupError, UnavailableError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis, unsupported_configuration
+from dockyard.topology import HOST
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.preflight import check_redis
+from dockyard_cli.local.redis import find_redis
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.messaging.harness import make_event
 from tests.redis_namespace import NAMESPACE

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
 from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
 from tests.waiting import until
 

@@ -8,19 +8,18 @@ from typing import Any
 import grpc
 import httpx
 
-from dockyard_contracts.order.v1 import admin_pb2, admin_pb2_grpc
-from libs.edge.http_app import create_app
-from libs.kernel.errors import DockyardError
-from libs.runtime.clock import SystemClock
-from libs.saga.definition import SagaCommand
-from libs.saga.executor import SagaExecutor
-from libs.saga.log import LogAppendRequest, LogRecord
-from libs.saga.log_entries import AnyLogEntry, Parked, PivotDecided, Started, StepDone, UndoDecided, UndoDone
-from libs.saga.postgres_log import PostgresSagaLog
-from libs.saga.step_invoker import CommandContext, SagaParticipant
-from services.order.adapters.admin_action_service import PostgresAdminActionService
-from services.order.adapters.admin_queries import PostgresAdminQueries
-from services.order.admin_ports import (
+from dockyard.errors import DockyardError
+from dockyard.http.app import create_app
+from dockyard.runtime.clock import SystemClock
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.log import LogAppendRequest, LogRecord
+from dockyard.saga.log_entries import AnyLogEntry, Parked, PivotDecided, Started, StepDone, UndoDecided, UndoDone
+from dockyard.saga.postgres_log import PostgresSagaLog
+from dockyard.saga.step_invoker import CommandContext, SagaParticipant
+from order.adapters.admin_action_service import PostgresAdminActionService
+from order.adapters.admin_queries import PostgresAdminQueries
+from order.admin_ports import (
     REMOTE_PARTICIPANTS,
     AdminActionRecord,
     AdminActionRequest,
@@ -29,14 +28,15 @@ from services.order.admin_ports import (
     ParticipantEffectsReport,
     TransactionSummary,
 )
-from services.order.coordination.local_commit import SagaFinalStepCommitter
-from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.coordination.naive_checkout import NaiveCheckoutRunner
-from services.order.domain import ORCHESTRATED, TCC
-from services.order.entrypoints import http_admin
-from services.order.entrypoints.grpc_admin import TransactionAdminServicer
-from services.order.saga import INPUT_TYPES, SAGAS
-from services.order.wiring import CheckoutCoordinators
+from order.coordination.local_commit import SagaFinalStepCommitter
+from order.coordination.local_participant import LocalOrderParticipant
+from order.coordination.naive_checkout import NaiveCheckoutRunner
+from order.domain import ORCHESTRATED, TCC
+from order.entrypoints import http_admin
+from order.entrypoints.grpc_admin import TransactionAdminServicer
+from order.saga import INPUT_TYPES, SAGAS
+from order.wiring import CheckoutCoordinators
+from shop.order.v1 import admin_pb2, admin_pb2_grpc
 from tests.integration.edge.servers import serve_grpc, serve_http
 from tests.integration.order.harness import NOON, OrderHarness, open_orders
 from tests.waiting import until

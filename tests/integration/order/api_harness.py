@@ -8,28 +8,28 @@ from typing import Any, Protocol
 import grpc
 import httpx
 
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from libs.edge.grpc_client import call_unary
-from libs.edge.http_app import create_app
-from libs.kernel.errors import DockyardError
-from libs.resilience.admission import AdmissionController
-from libs.resilience.admission_http import add_admission_control
-from libs.resilience.gcra import RateLimitPolicy
-from libs.resilience.rate_limiter import LocalRateLimiter
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock, IdGenerator, SystemClock
-from libs.saga.postgres_log import PostgresSagaLog
-from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry
-from services.order.adapters.timeline_reader import PostgresTimelineReader
-from services.order.adapters.unit_of_work import CommittedChanges
-from services.order.application import OrderApplicationService
-from services.order.domain import ORCHESTRATED
-from services.order.entrypoints import http
-from services.order.entrypoints.grpc import OrderServicer
-from services.order.handlers import OrderWriteResult, PlaceOrderRequest, ResultOrError
-from services.order.read_ports import ParticipantTimeline
-from services.order.saga import INPUT_TYPES
+from dockyard.errors import DockyardError
+from dockyard.grpc.client import call_unary
+from dockyard.http.app import create_app
+from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.admission_http import add_admission_control
+from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.resilience.rate_limiter import LocalRateLimiter
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
+from dockyard.saga.postgres_log import PostgresSagaLog
+from order.adapters.order_subscriptions import OrderSubscriptionRegistry
+from order.adapters.timeline_reader import PostgresTimelineReader
+from order.adapters.unit_of_work import CommittedChanges
+from order.application import OrderApplicationService
+from order.domain import ORCHESTRATED
+from order.entrypoints import http
+from order.entrypoints.grpc import OrderServicer
+from order.handlers import OrderWriteResult, PlaceOrderRequest, ResultOrError
+from order.read_ports import ParticipantTimeline
+from order.saga import INPUT_TYPES
+from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.card_encryption_keys import ENCRYPTOR
 from tests.integration.edge.servers import serve_grpc, serve_http
 from tests.integration.order.harness import OrderHarness

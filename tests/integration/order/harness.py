@@ -10,25 +10,24 @@ from typing import Any
 import asyncpg
 from google.protobuf.message import Message
 
-import services.order
-from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.event_mapping import CHECKOUTS_TOPIC
-from libs.cluster.membership import ClusterMembership
-from libs.cluster.postgres_lease_store import PostgresLeaseStore
-from libs.eventsourcing.projection import Projector
-from libs.kernel.errors import DockyardError
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.database import Database
-from services.order.adapters import order_projection
-from services.order.adapters.queries import PostgresOrderQueries
-from services.order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
-from services.order.coordination.choreography_timeouts import ChoreographyTimeoutMonitor
-from services.order.coordination.decision_log import OrderDecisionLog
-from services.order.domain import CHOREOGRAPHED, Address, Order, OrderLine, PlaceOrder
-from services.order.entrypoints.event_handlers import CheckoutEventHandler, ShipmentEventHandler
-from services.order.handlers import (
+import order
+from dockyard.choreography.event_mapping import CHECKOUTS_TOPIC
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
+from dockyard.db.database import Database
+from dockyard.errors import DockyardError
+from dockyard.eventsourcing.projection import Projector
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from order.adapters import order_projection
+from order.adapters.queries import PostgresOrderQueries
+from order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
+from order.coordination.choreography_timeouts import ChoreographyTimeoutMonitor
+from order.coordination.decision_log import OrderDecisionLog
+from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, PlaceOrder
+from order.entrypoints.event_handlers import CheckoutEventHandler, ShipmentEventHandler
+from order.handlers import (
     ConfirmOrder,
     OrderCommand,
     OrderCommandHandlers,
@@ -36,9 +35,10 @@ from services.order.handlers import (
     PlaceOrderRequest,
     RequestOrderCancellation,
 )
+from shop.events.v1 import events_pb2
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-MIGRATIONS = Path(services.order.__path__[0]) / "migrations"
+MIGRATIONS = Path(order.__path__[0]) / "migrations"
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"

@@ -7,16 +7,16 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     ConflictError,
     IdempotencyKeyReusedError,
     InvalidRequestError,
     NotFoundError,
     UnavailableError,
 )
-from libs.saga.log_entries import AnyLogEntry, Parked, PivotDecided, Skipped, Started, StepDone, UndoDecided
-from services.order.admin_ports import AdminActionType
-from services.order.domain import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
+from dockyard.saga.log_entries import AnyLogEntry, Parked, PivotDecided, Skipped, Started, StepDone, UndoDecided
+from order.admin_ports import AdminActionType
+from order.domain import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 from tests.integration.order.admin_harness import (
     PARKED_AT_CONFIRM,
     PARKED_AT_LOCAL_STEP,

@@ -8,10 +8,10 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.order.v1 import admin_pb2
-from services.order.config import OrderSettings
-from services.order.domain import TCC
-from services.order.main import ADMIN_GRPC_SERVICES, GRPC_SERVICES, build
+from order.config import OrderSettings
+from order.domain import TCC
+from order.main import ADMIN_GRPC_SERVICES, GRPC_SERVICES, build
+from shop.order.v1 import admin_pb2
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.edge.servers import serve_admin, serve_http
 from tests.integration.order.admin_harness import (

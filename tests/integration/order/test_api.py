@@ -13,22 +13,22 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from libs.edge.grpc_client import call_unary
-from libs.edge.http_server import HttpServerOptions
-from libs.kernel.errors import InvalidRequestError, OverloadedError
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.stream_partitioning import published_streams
-from libs.participant.coordinator_client import CoordinatorClient
-from libs.participant.transaction_outcome import TransactionOutcome
-from libs.resilience import admission
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from services.order import main
-from services.order.config import OrderSettings
-from services.order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
-from services.order.main import build
+from dockyard.errors import InvalidRequestError, OverloadedError
+from dockyard.grpc.client import call_unary
+from dockyard.http.server import HttpServerOptions
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.stream_partitioning import published_streams
+from dockyard.participant.coordinator_client import CoordinatorClient
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.resilience import admission
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from order import main
+from order.config import OrderSettings
+from order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
+from order.main import build
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory

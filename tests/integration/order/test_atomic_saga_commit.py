@@ -5,16 +5,16 @@ from collections.abc import Sequence
 
 import pytest
 
-from libs.resilience.deadline import Deadline
-from libs.runtime.clock import SystemClock
-from libs.saga.definition import SagaCommand
-from libs.saga.local_step_commit import LocalStepCommit
-from libs.saga.log import LogAppendRequest, LogRecord
-from libs.saga.log_entries import AnyLogEntry, Ended, PivotDecided, Started, StepDone, UndoDecided, UndoDone
-from libs.saga.step_invoker import CommandContext
-from services.order.coordination.local_commit import SagaFinalStepCommitter
-from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.domain import ORCHESTRATED
+from dockyard.resilience.deadline import Deadline
+from dockyard.runtime.clock import SystemClock
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.local_step_commit import LocalStepCommit
+from dockyard.saga.log import LogAppendRequest, LogRecord
+from dockyard.saga.log_entries import AnyLogEntry, Ended, PivotDecided, Started, StepDone, UndoDecided, UndoDone
+from dockyard.saga.step_invoker import CommandContext
+from order.coordination.local_commit import SagaFinalStepCommitter
+from order.coordination.local_participant import LocalOrderParticipant
+from order.domain import ORCHESTRATED
 from tests.integration.order.harness import NOON, OrderHarness
 
 CONFIRM_ENTRIES: tuple[AnyLogEntry, ...] = (

@@ -9,15 +9,15 @@ import grpc
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.edge.grpc_client import create_channel
-from libs.kernel.errors import UnavailableError
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime.clock import SystemClock
-from services.inventory.entrypoints.grpc import InventoryServicer
-from services.order.adapters.catalogue import ReadThroughCatalogueLoader, upsert_products
-from services.order.domain import ORCHESTRATED
+from dockyard.errors import UnavailableError
+from dockyard.grpc.client import create_channel
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.clock import SystemClock
+from inventory.entrypoints.grpc import InventoryServicer
+from order.adapters.catalogue import ReadThroughCatalogueLoader, upsert_products
+from order.domain import ORCHESTRATED
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port, serve_grpc
 from tests.integration.inventory.harness import MIGRATIONS as INVENTORY

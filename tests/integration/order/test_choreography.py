@@ -5,14 +5,14 @@ import asyncio
 import pytest
 from asyncpg import IntegrityConstraintViolationError
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.kernel.errors import NotFoundError
-from libs.messaging.event_envelopes import DeliveredEvent
-from services.order.adapters.event_codec import ORDERS_TOPIC
-from services.order.choreography import DEADLINE_SECONDS
-from services.order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC
-from services.order.handlers import RequestOrderCancellation, execute_commands
-from services.order.saga import CHECKOUT_SAGAS
+from dockyard.errors import NotFoundError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from order.adapters.event_codec import ORDERS_TOPIC
+from order.choreography import DEADLINE_SECONDS
+from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC
+from order.handlers import RequestOrderCancellation, execute_commands
+from order.saga import CHECKOUT_SAGAS
+from shop.events.v1 import events_pb2
 from tests.integration.order.harness import (
     NOON,
     OrderHarness,

@@ -5,8 +5,8 @@ import logging
 
 import pytest
 
-from services.order.coordination import choreography_timeouts
-from services.order.domain import CHOREOGRAPHED, TCC
+from order.coordination import choreography_timeouts
+from order.domain import CHOREOGRAPHED, TCC
 from tests.integration.order.harness import OrderHarness, shipment_booked, stock_deducted, stock_returned
 
 AFTER_DEDUCTION = "timed out waiting for the next event after StockDeducted"

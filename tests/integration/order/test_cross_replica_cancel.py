@@ -5,15 +5,15 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from libs.cluster.postgres_lease_store import PostgresLeaseStore
-from libs.resilience.grpc_service_client import GrpcServiceClient
-from libs.runtime.database import Database
-from libs.saga.log_entries import CANCEL_REQUESTED
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.config import OrderSettings
-from services.order.domain import TCC, OrderLine, PlaceOrder
-from services.order.handlers import PlaceOrderRequest, RequestOrderCancellation
-from services.order.wiring import (
+from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
+from dockyard.db.database import Database
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.saga.log_entries import CANCEL_REQUESTED
+from order.adapters.participant_contracts import CONTRACTS
+from order.config import OrderSettings
+from order.domain import TCC, OrderLine, PlaceOrder
+from order.handlers import PlaceOrderRequest, RequestOrderCancellation
+from order.wiring import (
     CheckoutCoordinators,
     OrderCoreComponents,
     OrderProgressListeners,

@@ -9,20 +9,20 @@ from typing import Any
 
 import pytest
 
-from dockyard.run_without_safeguards import cancel_without_logging
-from libs.participant.transaction_outcome import TransactionOutcome
-from libs.runtime.clock import SystemClock
-from libs.saga.definition import SagaCommand
-from libs.saga.executor import SagaExecutor
-from libs.saga.postgres_log import PostgresSagaLog
-from libs.saga.step_invoker import CommandContext, SagaParticipant
-from services.order.coordination.decision_log import OrderDecisionLog
-from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.coordination.naive_checkout import NaiveCheckoutRunner
-from services.order.domain import CHOREOGRAPHED, COORDINATIONS, TCC, TWO_PHASE
-from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkOrderShipped, execute_commands
-from services.order.saga import INPUT_TYPES, SAGAS
-from services.order.wiring import CheckoutCoordinators
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.runtime.clock import SystemClock
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.postgres_log import PostgresSagaLog
+from dockyard.saga.step_invoker import CommandContext, SagaParticipant
+from dockyard_cli.run_without_safeguards import cancel_without_logging
+from order.coordination.decision_log import OrderDecisionLog
+from order.coordination.local_participant import LocalOrderParticipant
+from order.coordination.naive_checkout import NaiveCheckoutRunner
+from order.domain import CHOREOGRAPHED, COORDINATIONS, TCC, TWO_PHASE
+from order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkOrderShipped, execute_commands
+from order.saga import INPUT_TYPES, SAGAS
+from order.wiring import CheckoutCoordinators
 from tests.integration.order.harness import NOON, TRACEPARENT, OrderHarness
 from tests.transaction_rollback import rolled_back
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -8,10 +8,9 @@ from datetime import timedelta
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.kernel.errors import IdempotencyKeyReusedError
-from services.order.domain import OrderLine, PlaceOrder
-from services.order.handlers import (
+from dockyard.errors import IdempotencyKeyReusedError
+from order.domain import OrderLine, PlaceOrder
+from order.handlers import (
     ConfirmOrder,
     MarkOrderCancelled,
     OrderWriteResult,
@@ -19,6 +18,7 @@ from services.order.handlers import (
     RequestOrderCancellation,
     ResultOrError,
 )
+from shop.events.v1 import events_pb2
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.order.api_harness import NormalisedOrderResponse, OrderApiHarness, OrderClient, open_api
 from tests.integration.order.harness import ADDRESS, NOON, TRACEPARENT, OrderHarness, make_delivery
@@ -153,7 +153,7 @@ async def test_replaying_events_does_not_regress_the_read_model(
     order_id = (await client.place("key")).order_id
     await orders.confirm(order_id)
     await orders.projector.step()
-    monkeypatch.setattr("libs.eventsourcing.projection_updater.BATCH_SIZE_MAX", 1)
+    monkeypatch.setattr("dockyard.eventsourcing.projection_updater.BATCH_SIZE_MAX", 1)
     await orders.rows("UPDATE projections SET sequence = 0")
     for _ in range(2):
         await orders.projector.step()

@@ -8,8 +8,10 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from libs.eventsourcing import projection_updater
-from libs.eventsourcing.rebuild import (
+from dockyard.db.connection import Connection
+from dockyard.errors import ConflictError
+from dockyard.eventsourcing import projection_updater
+from dockyard.eventsourcing.rebuild import (
     AFTER_BATCH,
     AFTER_START,
     AFTER_SWAP,
@@ -17,13 +19,11 @@ from libs.eventsourcing.rebuild import (
     ProjectionRebuilder,
     RebuildProgress,
 )
-from libs.eventsourcing.store import RecordedEvent
-from libs.kernel.errors import ConflictError
-from libs.runtime import failpoints
-from libs.runtime.clock import SystemClock
-from libs.runtime.database_connection import Connection
-from services.order.adapters import order_projection
-from services.order.read_ports import OrderView, to_order_view
+from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.runtime import failpoints
+from dockyard.runtime.clock import SystemClock
+from order.adapters import order_projection
+from order.read_ports import OrderView, to_order_view
 from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import OrderHarness

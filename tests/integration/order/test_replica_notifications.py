@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from libs.runtime.clock import SystemClock
-from libs.runtime.database import Database
-from libs.runtime.pg_notify import PgNotifyChannel
-from services.order.adapters.order_subscriptions import NOTIFY_CHANNEL
-from services.order.handlers import ConfirmOrder
+from dockyard.db.database import Database
+from dockyard.db.pg_notify import PgNotifyChannel
+from dockyard.runtime.clock import SystemClock
+from order.adapters.order_subscriptions import NOTIFY_CHANNEL
+from order.handlers import ConfirmOrder
 from tests.integration.order.harness import NOON, TRACEPARENT, OrderHarness
 from tests.integration.order.test_cross_replica_cancel import OrderServiceReplica, open_replica, sees_other_replicas
 from tests.waiting import until

@@ -4,16 +4,16 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.ids import min_id_at
-from libs.runtime.clock import SystemClock
-from libs.saga.log import LogAppendRequest, LogRecord
-from libs.saga.log_entries import Ended, Parked, Started, UndoDecided
-from libs.saga.postgres_log import PostgresSagaLog
-from services.order.adapters.retention import FinishedOrderLookup, build_purge_tasks
-from services.order.config import OrderSettings
-from services.order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE
-from services.order.handlers import CloseUnconfirmedOrder
-from services.order.saga import INPUT_TYPES
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.ids import min_id_at
+from dockyard.saga.log import LogAppendRequest, LogRecord
+from dockyard.saga.log_entries import Ended, Parked, Started, UndoDecided
+from dockyard.saga.postgres_log import PostgresSagaLog
+from order.adapters.retention import FinishedOrderLookup, build_purge_tasks
+from order.config import OrderSettings
+from order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE
+from order.handlers import CloseUnconfirmedOrder
+from order.saga import INPUT_TYPES
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.order.harness import NOON, OrderHarness, shipment_booked, stock_deducted
 

@@ -17,16 +17,12 @@ import httpx
 import pytest
 import pytest_asyncio
 
-import services.order
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.edge.grpc_client import create_channel
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.database import Database
-from libs.saga.log import LogAppendRequest, LogRecord
-from libs.saga.log_entries import (
+import order
+from dockyard.db.database import Database
+from dockyard.grpc.client import create_channel
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.saga.log import LogAppendRequest, LogRecord
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     FaultKind,
     Parked,
@@ -36,18 +32,22 @@ from libs.saga.log_entries import (
     StepRejected,
     UndoDecided,
 )
-from libs.saga.postgres_log import PostgresSagaLog
-from services.order.adapters.choreography_repository import PostgresChoreographyRepository
-from services.order.config import OrderSettings
-from services.order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
-from services.order.main import build
-from services.order.ports import ConsumedCheckoutEvent
-from services.order.saga import INPUT_TYPES
+from dockyard.saga.postgres_log import PostgresSagaLog
+from dockyard.v1 import participant_pb2
+from order.adapters.choreography_repository import PostgresChoreographyRepository
+from order.config import OrderSettings
+from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
+from order.main import build
+from order.ports import ConsumedCheckoutEvent
+from order.saga import INPUT_TYPES
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port, serve_grpc, serve_http
 
-MIGRATIONS = Path(services.order.__path__[0]) / "migrations"
+MIGRATIONS = Path(order.__path__[0]) / "migrations"
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 # Earlier than every other event in these tests.
 HELD_MS = 1_700_000_000_000
@@ -184,8 +184,8 @@ async def _serve_participants(payment: StubPaymentServicer) -> AsyncIterator[dic
         payment_pb2_grpc.add_PaymentServiceServicer_to_server(payment, server)
 
     async with (
-        serve_grpc("dockyard.inventory.v1.InventoryService", add_inventory) as (inventory_address, _),
-        serve_grpc("dockyard.payment.v1.PaymentService", add_payment) as (payment_address, _),
+        serve_grpc("shop.inventory.v1.InventoryService", add_inventory) as (inventory_address, _),
+        serve_grpc("shop.payment.v1.PaymentService", add_payment) as (payment_address, _),
     ):
         with closed_port() as port:
             yield {

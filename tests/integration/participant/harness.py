@@ -7,19 +7,19 @@ from typing import Any, Generic, TypeVar
 
 import asyncpg
 
-from libs.kernel.errors import DockyardError
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.participant.command_dispatcher import CommandDispatcher
-from libs.participant.commands import IdempotentCommand
-from libs.participant.hold_resolver import ExpiredHoldResolver
-from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
-from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import AuditTrailAndHoldQueries
-from libs.participant.service_assembly import EventHandler, ParticipantResources
-from libs.participant.transaction_outcome import TransactionOutcome
-from libs.runtime.clock import Clock, IdGenerator, SystemClock
-from libs.runtime.database import Database
-from libs.runtime.settings import ParticipantSettings
+from dockyard.db.database import Database
+from dockyard.errors import DockyardError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.participant.command_dispatcher import CommandDispatcher
+from dockyard.participant.commands import IdempotentCommand
+from dockyard.participant.hold_resolver import ExpiredHoldResolver
+from dockyard.participant.idempotent_batch_handler import IdempotentBatchHandler
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
+from dockyard.participant.queries import AuditTrailAndHoldQueries
+from dockyard.participant.service_assembly import EventHandler, ParticipantResources
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
+from dockyard.runtime.settings import ParticipantSettings
 from tests.waiting import until
 
 LEASE_MS = 60_000

@@ -9,20 +9,20 @@ from typing import Any
 from google.protobuf.message import Message
 from msgspec.structs import replace
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.choreography.event_mapping import CHECKOUTS_TOPIC
-from libs.choreography.rules import ServiceRules
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.participant.barrier import ExecutionMode, Operation
-from services.inventory import choreography as inventory_choreography
-from services.inventory import handlers as inventory
-from services.payment import choreography as payment_choreography
-from services.payment import commands
-from services.payment import handlers as payment
-from services.payment.domain import PaymentStatus, new_payment
-from services.shipping import choreography as shipping_choreography
-from services.shipping import handlers as shipping
+from dockyard.choreography.event_mapping import CHECKOUTS_TOPIC
+from dockyard.choreography.rules import ServiceRules
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.participant.barrier import ExecutionMode, Operation
+from inventory import choreography as inventory_choreography
+from inventory import handlers as inventory
+from payment import choreography as payment_choreography
+from payment import commands
+from payment import handlers as payment
+from payment.domain import PaymentStatus, new_payment
+from shipping import choreography as shipping_choreography
+from shipping import handlers as shipping
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory import harness as inventory_harness
 from tests.integration.participant.harness import LEASE_MS, ParticipantHarness, code

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
+from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 from tests.integration.edge.servers import serve_grpc
 
 

@@ -9,12 +9,12 @@ import pytest_asyncio
 from asyncpg import PostgresError
 from sqlalchemy import text
 
-from libs.kernel.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
-from libs.participant.prepare_manager import TwoPhasePrepareManager
-from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.runtime.batch_sql import RowLockingQuery, text_arrays
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
+from dockyard.db.batch_sql import RowLockingQuery, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from dockyard.participant.prepare_manager import TwoPhasePrepareManager
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.postgres_servers import private_postgres

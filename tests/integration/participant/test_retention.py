@@ -7,11 +7,11 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from libs.kernel.ids import min_id_at
-from libs.participant.barrier import ExecutionMode
-from libs.participant.retention import barrier_purge, idempotency_key_purge
-from libs.runtime.clock import SystemClock
-from libs.runtime.purge import BATCH_SIZE_MAX, PurgeSteps, PurgeTask
+from dockyard.db.purge import BATCH_SIZE_MAX, PurgeSteps, PurgeTask
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.retention import barrier_purge, idempotency_key_purge
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.ids import min_id_at
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import ParticipantHarness
 from tests.integration.participant.participant_adapters import (

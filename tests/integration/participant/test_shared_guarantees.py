@@ -7,8 +7,8 @@ import pytest
 import pytest_asyncio
 from asyncpg import IntegrityConstraintViolationError
 
-from libs.participant.barrier import ExecutionMode
-from libs.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.transaction_outcome import TransactionOutcome
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import StubCoordinator
 from tests.integration.participant.participant_adapters import (

@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 
-from dockyard_contracts.payment.v1 import payment_pb2_grpc
-from services.payment.config import PaymentSettings
-from services.payment.main import PROCESS
+from payment.config import PaymentSettings
+from payment.main import PROCESS
+from shop.payment.v1 import payment_pb2_grpc
 from tests.card_encryption_keys import PRIVATE_KEY
 from tests.integration.edge.servers import serve_components
 

@@ -7,16 +7,15 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from libs.kernel.errors import DockyardError
-from libs.kernel.money import Money
-from libs.participant.barrier import ExecutionMode
-from libs.participant.command_options import CommandOptions
-from libs.participant.service_assembly import ParticipantResources
-from libs.resilience.deadline import Deadline
-from libs.runtime.request_context import current_request
-from services.payment.commands import build_charge_command
-from services.payment.config import PaymentSettings
-from services.payment.domain import (
+from dockyard.errors import DockyardError
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.service_assembly import ParticipantResources
+from dockyard.resilience.deadline import Deadline
+from dockyard.runtime.request_context import current_request
+from payment.commands import build_charge_command
+from payment.config import PaymentSettings
+from payment.domain import (
     AlreadyVoidedVerdict,
     ChargeApproval,
     ChargeDecline,
@@ -25,11 +24,12 @@ from services.payment.domain import (
     derive_payment_id,
     new_payment,
 )
-from services.payment.entrypoints.events import CheckoutEventHandler, create_command_builders
-from services.payment.handlers import PaymentCommandHandlers, PaymentCommandResult
-from services.payment.main import MIGRATIONS, PaymentComponents
-from services.payment.payment_worker import QueuedPayment
-from services.payment.ports import PaymentProvider
+from payment.entrypoints.events import CheckoutEventHandler, create_command_builders
+from payment.handlers import PaymentCommandHandlers, PaymentCommandResult
+from payment.main import MIGRATIONS, PaymentComponents
+from payment.payment_worker import QueuedPayment
+from payment.ports import PaymentProvider
+from shop.money import Money
 from tests.card_encryption_keys import PRIVATE_KEY
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.participant.harness import ParticipantHarness, open_resources, settings_for

@@ -5,12 +5,12 @@ from typing import Any
 import httpx
 import pytest
 
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.payment.v1 import payment_pb2
-from libs.edge.grpc_client import call_unary
-from libs.kernel.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
-from services.payment.domain import derive_payment_id
+from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
+from dockyard.grpc.client import call_unary
+from dockyard.v1 import participant_pb2
+from payment.domain import derive_payment_id
+from shop.kernel.v1 import kernel_pb2
+from shop.payment.v1 import payment_pb2
 from tests.card_encryption_keys import ENCRYPTOR
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port

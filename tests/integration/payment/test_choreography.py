@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 from asyncpg import IntegrityConstraintViolationError
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.kernel.errors import InDoubtError
-from libs.messaging.event_envelopes import DeliveredEvent
-from services.payment.domain import Payment, derive_payment_id
-from services.payment.payment_worker import WORKER_COUNT, PaymentWorkerPool, QueuedPayment
+from dockyard.errors import InDoubtError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from payment.domain import Payment, derive_payment_id
+from payment.payment_worker import WORKER_COUNT, PaymentWorkerPool, QueuedPayment
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.participant.participant_adapters import to_delivery
 from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness

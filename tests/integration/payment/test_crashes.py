@@ -14,17 +14,17 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard.local.ports import free_port
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.edge.grpc_client import call_unary, create_channel
-from libs.kernel.errors import DockyardError
-from libs.participant.prepared_transactions import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
-from libs.participant.unit_of_work import commit_failpoints
-from libs.runtime import failpoints
-from services.payment.main import MIGRATIONS, PROCESS
-from services.payment.payment_flow import AFTER_PROVIDER_CALL, BEFORE_PROVIDER_CALL
+from dockyard.errors import DockyardError
+from dockyard.grpc.client import call_unary, create_channel
+from dockyard.participant.prepared_transactions import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
+from dockyard.participant.unit_of_work import commit_failpoints
+from dockyard.runtime import failpoints
+from dockyard.v1 import participant_pb2
+from dockyard_cli.local.ports import free_port
+from payment.main import MIGRATIONS, PROCESS
+from payment.payment_flow import AFTER_PROVIDER_CALL, BEFORE_PROVIDER_CALL
+from shop.kernel.v1 import kernel_pb2
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 from tests.card_encryption_keys import PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.forked_service import ForkedService

@@ -5,16 +5,16 @@ import asyncio
 import httpx
 import pytest
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.payment.v1 import payment_pb2
-from libs.choreography.event_mapping import EVENT_TYPE_PREFIX
-from libs.edge.grpc_client import call_unary
-from libs.kernel.errors import InvalidRequestError
-from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.stream_partitioning import stream_for
-from services.payment.domain import derive_payment_id
+from dockyard.choreography.event_mapping import EVENT_TYPE_PREFIX
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc.client import call_unary
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.stream_partitioning import stream_for
+from dockyard.v1 import participant_pb2
+from payment.domain import derive_payment_id
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
+from shop.payment.v1 import payment_pb2
 from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.stub_coordinator import serve_coordinator

@@ -8,10 +8,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from libs.kernel.errors import DockyardError, InvalidRequestError, NotFoundError
-from libs.kernel.money import Money
-from libs.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
-from services.payment.commands import (
+from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
+from payment.commands import (
     BeginCharge,
     BeginCommand,
     BeginRefundOrVoid,
@@ -22,9 +21,10 @@ from services.payment.commands import (
     build_capture_command,
     build_refund_command,
 )
-from services.payment.domain import ChargeApproval, Payment, PaymentStatus, derive_payment_id
-from services.payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
-from services.payment.ports import Account
+from payment.domain import ChargeApproval, Payment, PaymentStatus, derive_payment_id
+from payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
+from payment.ports import Account
+from shop.money import Money
 from tests.integration.payment.harness import DECLINED, PRICE, PaymentHarness
 
 APPROVAL = ChargeApproval("ch_1")

@@ -5,11 +5,11 @@ from collections.abc import Awaitable
 
 import pytest
 
-from libs.kernel.errors import InDoubtError, RejectedError
-from libs.participant.barrier import ExecutionMode
-from services.payment.commands import build_capture_command, build_refund_command
-from services.payment.domain import derive_payment_id
-from services.payment.handlers import PaymentCommandResult
+from dockyard.errors import InDoubtError, RejectedError
+from dockyard.participant.barrier import ExecutionMode
+from payment.commands import build_capture_command, build_refund_command
+from payment.domain import derive_payment_id
+from payment.handlers import PaymentCommandResult
 from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness
 
 RESERVE = ExecutionMode.RESERVE

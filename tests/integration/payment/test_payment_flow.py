@@ -6,7 +6,7 @@ from collections.abc import Coroutine
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
@@ -14,12 +14,12 @@ from libs.kernel.errors import (
     RejectedError,
     UnavailableError,
 )
-from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, Operation
-from services.payment.commands import SettleCharge, build_charge_command, build_refund_command
-from services.payment.domain import ChargeApproval, Payment, ProviderVerdict, derive_payment_id
-from services.payment.handlers import PaymentCommandResult
-from services.payment.payment_flow import RECOVERY_PAGE_SIZE, REJECTION_BACKOFF_SECONDS
+from dockyard.participant.barrier import BarrierKey, Operation
+from payment.commands import SettleCharge, build_charge_command, build_refund_command
+from payment.domain import ChargeApproval, Payment, ProviderVerdict, derive_payment_id
+from payment.handlers import PaymentCommandResult
+from payment.payment_flow import RECOVERY_PAGE_SIZE, REJECTION_BACKOFF_SECONDS
+from shop.money import Money
 from tests.conftest import DatabaseFactory
 from tests.integration.payment.harness import (
     PRICE,

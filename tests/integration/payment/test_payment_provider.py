@@ -10,17 +10,16 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from libs.kernel.errors import InDoubtError, RejectedError, UnavailableError
-from libs.kernel.money import Money
-from libs.resilience.call_policy import CallPolicy
-from libs.resilience.circuit_breaker import CircuitBreaker
-from services.payment.adapters.payment_provider import (
+from dockyard.errors import InDoubtError, RejectedError, UnavailableError
+from dockyard.resilience.call_policy import CallPolicy
+from dockyard.resilience.circuit_breaker import CircuitBreaker
+from payment.adapters.payment_provider import (
     ATTEMPTS_MAX,
     BREAKER_CONFIG,
     RESPONSE_BYTES_MAX,
     HttpPaymentProvider,
 )
-from services.payment.domain import (
+from payment.domain import (
     AlreadyVoidedVerdict,
     ChargeApproval,
     ChargeDecline,
@@ -29,8 +28,9 @@ from services.payment.domain import (
     ProviderVerdict,
     derive_payment_id,
 )
-from services.payment.ports import ManualActionRequiredError, PaymentProvider
-from services.psp.domain import SimulatedBehaviour, choose_behaviour
+from payment.ports import ManualActionRequiredError, PaymentProvider
+from psp.domain import SimulatedBehaviour, choose_behaviour
+from shop.money import Money
 from tests.card_encryption_keys import ENCRYPTOR, PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock

@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import InDoubtError, RejectedError
-from libs.participant.barrier import ExecutionMode
-from libs.participant.transaction_outcome import TransactionOutcome
-from services.payment.commands import build_charge_command
-from services.payment.domain import Payment, PaymentStatus, derive_payment_id
-from services.payment.handlers import PaymentCommandResult
+from dockyard.errors import InDoubtError, RejectedError
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from payment.commands import build_charge_command
+from payment.domain import Payment, PaymentStatus, derive_payment_id
+from payment.handlers import PaymentCommandResult
 from tests.integration.participant.harness import StubCoordinator
 from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness
 from tests.integration.payment.test_holds import LOST_RESPONSE, charged_totals, posting_memos

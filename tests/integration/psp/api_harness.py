@@ -6,12 +6,12 @@ from pathlib import Path
 
 import httpx
 
-import services.psp
-from services.psp.config import PspSettings
-from services.psp.main import build
+import psp
+from psp.config import PspSettings
+from psp.main import build
 from tests.integration.edge.servers import serve_http
 
-MIGRATIONS = Path(services.psp.__path__[0]) / "migrations"
+MIGRATIONS = Path(psp.__path__[0]) / "migrations"
 
 
 @asynccontextmanager

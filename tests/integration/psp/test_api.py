@@ -8,7 +8,7 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from services.psp.domain import FAILING_ATTEMPTS, SimulatedBehaviour, choose_behaviour
+from psp.domain import FAILING_ATTEMPTS, SimulatedBehaviour, choose_behaviour
 from tests.conftest import DatabaseFactory
 from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
 

@@ -4,12 +4,12 @@ from contextlib import AbstractAsyncContextManager
 
 import pytest
 
-from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.runtime.clock import IdGenerator, SystemClock
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
-from services.psp.adapters.postgres import PostgresChargeRepository
-from services.psp.domain import Charge, ChargeRequest, Refund, RefundRequest
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from psp.adapters.postgres import PostgresChargeRepository
+from psp.domain import Charge, ChargeRequest, Refund, RefundRequest
 from tests.conftest import DatabaseFactory
 from tests.integration.psp.api_harness import MIGRATIONS
 

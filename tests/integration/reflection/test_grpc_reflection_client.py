@@ -8,13 +8,13 @@ import grpc
 import pytest
 from typer.testing import CliRunner
 
-from dockyard.cli import create_app
-from dockyard.grpc_reflection_client import GrpcCallError, ReflectionClient
-from dockyard.local.ports import free_port
-from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.edge import grpc_client
-from libs.edge.grpc_server import create_server
-from libs.kernel.errors import InvalidRequestError, NotFoundError, OverloadedError, UnavailableError
+from dockyard.errors import InvalidRequestError, NotFoundError, OverloadedError, UnavailableError
+from dockyard.grpc import client as grpc_client
+from dockyard.grpc.server import create_server
+from dockyard_cli.cli import create_app
+from dockyard_cli.grpc_reflection_client import GrpcCallError, ReflectionClient
+from dockyard_cli.local.ports import free_port
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import closed_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -101,7 +101,7 @@ async def test_request_that_does_not_match_the_schema_is_not_sent(request_: str)
 
 
 def test_unreachable_server_raises_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dockyard.grpc_reflection_client.CONNECT_TIMEOUT_SECONDS", 0.2)
+    monkeypatch.setattr("dockyard_cli.grpc_reflection_client.CONNECT_TIMEOUT_SECONDS", 0.2)
     address = f"127.0.0.1:{free_port()}"
     with (
         grpc.insecure_channel(address) as channel,

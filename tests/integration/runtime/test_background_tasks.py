@@ -13,25 +13,25 @@ import pytest
 import redis.exceptions
 import sqlalchemy.exc
 
-from libs.edge.serve import ServiceComponents
-from libs.kernel.errors import ConflictError, InDoubtError, OverloadedError, UnavailableError
-from libs.messaging.consumer import Consumer
-from libs.messaging.relay import OutboxRelay
-from libs.messaging.topics import TOPICS
-from libs.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
-from libs.runtime.clock import SystemClock
-from libs.runtime.restart_policy import RestartPolicy
-from libs.topology import SERVICES
-from services.inventory import main as inventory
-from services.inventory.config import InventorySettings
-from services.order import main as order
-from services.order.config import OrderSettings
-from services.payment import main as payment
-from services.payment.config import PaymentSettings
-from services.psp import main as psp
-from services.psp.config import PspSettings
-from services.shipping import main as shipping
-from services.shipping.config import ShippingSettings
+from dockyard.errors import ConflictError, InDoubtError, OverloadedError, UnavailableError
+from dockyard.messaging.consumer import Consumer
+from dockyard.messaging.relay import OutboxRelay
+from dockyard.messaging.topics import TOPICS
+from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.service.serve import ServiceComponents
+from dockyard.topology import SERVICES
+from inventory import main as inventory
+from inventory.config import InventorySettings
+from order import main as order
+from order.config import OrderSettings
+from payment import main as payment
+from payment.config import PaymentSettings
+from psp import main as psp
+from psp.config import PspSettings
+from shipping import main as shipping
+from shipping.config import ShippingSettings
 from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port

@@ -4,19 +4,19 @@ from typing import Any
 
 import pytest
 
-from dockyard.local.health_metrics import ServiceHealthMetrics, parse_health
-from libs.runtime.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
-from libs.runtime.clock import SystemClock
-from libs.runtime.database import Database
-from libs.telemetry import metrics, names
-from services.inventory import main as inventory
-from services.inventory.adapters.queries import HOLDS as INVENTORY
-from services.order import main as order
-from services.order.adapters.backlog_queries import BACKLOG_QUERIES as ORDER
-from services.payment import main as payment
-from services.payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
-from services.shipping import main as shipping
-from services.shipping.adapters.queries import HOLDS as SHIPPING
+from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
+from dockyard.db.database import Database
+from dockyard.runtime.clock import SystemClock
+from dockyard.telemetry import metrics, names
+from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
+from inventory import main as inventory
+from inventory.adapters.queries import HOLDS as INVENTORY
+from order import main as order
+from order.adapters.backlog_queries import BACKLOG_QUERIES as ORDER
+from payment import main as payment
+from payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
+from shipping import main as shipping
+from shipping.adapters.queries import HOLDS as SHIPPING
 from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
 

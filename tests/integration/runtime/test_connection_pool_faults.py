@@ -12,12 +12,12 @@ import asyncpg
 import pytest
 from sqlalchemy import text
 
-from dockyard.drill.fault_proxy import FaultProxyNetwork
-from dockyard.local.os_user import server_user
-from dockyard.local.ports import free_port
-from libs.kernel.errors import StartupError, UnavailableError
-from libs.runtime import database as databases
-from libs.runtime.database import Database
+from dockyard.db import database as databases
+from dockyard.db.database import Database
+from dockyard.errors import StartupError, UnavailableError
+from dockyard_cli.local.os_user import server_user
+from dockyard_cli.local.ports import free_port
+from shop.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.waiting import until

@@ -11,13 +11,13 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from dockyard.drill.fault_proxy import FaultProxyNetwork
-from libs.kernel.errors import InDoubtError, OverloadedError, UnavailableError
-from libs.runtime import database as databases
-from libs.runtime import database_connection as connections
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
-from libs.telemetry import metrics, names
+from dockyard.db import connection as connections
+from dockyard.db import database as databases
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, OverloadedError, UnavailableError
+from dockyard.telemetry import metrics, names
+from shop.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from sqlalchemy import text
 
-from dockyard.local.os_user import server_user
-from libs.kernel.errors import UnavailableError
-from libs.runtime.clock import SystemClock
-from libs.runtime.database import Database
-from libs.runtime.migrate import check_schema, migrate
-from libs.topology import HOST
-from services.psp.main import MIGRATIONS
+from dockyard.db.database import Database
+from dockyard.db.migrate import check_schema, migrate
+from dockyard.errors import UnavailableError
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import HOST
+from dockyard_cli.local.os_user import server_user
+from psp.main import MIGRATIONS
 from tests.postgres_servers import private_postgres
 
 IS_ENCRYPTED = text("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")

@@ -12,15 +12,15 @@ import httpx
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from dockyard.deployment_secrets import SecretsDirectory
-from dockyard.dev_ca import create_ca, issue_certificate
-from dockyard.local.polling import wait_until
-from dockyard.local.ports import free_port
-from libs.edge.certificates import CertificateStore
-from libs.edge.grpc_client import call_unary, create_channel
-from libs.kernel.errors import StartupError, UnavailableError
-from libs.runtime.clock import SystemClock
-from libs.topology import HOST
+from dockyard.errors import StartupError, UnavailableError
+from dockyard.grpc.client import call_unary, create_channel
+from dockyard.runtime.certificates import CertificateStore
+from dockyard.runtime.clock import SystemClock
+from dockyard.topology import HOST
+from dockyard_cli.deployment_secrets import SecretsDirectory
+from dockyard_cli.dev_ca import create_ca, issue_certificate
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.ports import free_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE_SCRIPT = """
@@ -28,10 +28,10 @@ import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
 from fastapi import APIRouter
-from libs.edge.grpc_server import create_server
-from libs.edge.http_app import create_admin_app, create_app
-from libs.edge.serve import ServiceComponents, ServiceDefinition, main
-from libs.runtime.settings import ServiceSettings
+from dockyard.grpc.server import create_server
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
+from dockyard.runtime.settings import ServiceSettings
 
 @asynccontextmanager
 async def build(settings):

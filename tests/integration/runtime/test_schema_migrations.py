@@ -5,10 +5,10 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from libs.kernel.errors import StartupError
-from libs.runtime.database import Database
-from libs.runtime.migrate import PreReleaseSchemaError, SchemaMismatchError, check_schema, migrate
-from services.psp.main import MIGRATIONS
+from dockyard.db.database import Database
+from dockyard.db.migrate import PreReleaseSchemaError, SchemaMismatchError, check_schema, migrate
+from dockyard.errors import StartupError
+from psp.main import MIGRATIONS
 from tests.conftest import DatabaseFactory
 
 SCRIPT = """
@@ -99,8 +99,8 @@ async def test_pre_release_database_is_rejected(revision: str, comment: str, mak
 async def test_blocked_migration_times_out_and_names_the_blocker(
     is_prepared: bool, make_database: DatabaseFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("libs.runtime.migrate.LOCK_TIMEOUT_MS", 50)
-    monkeypatch.setattr("libs.runtime.migrate.LOCK_RETRY_DELAY_SECONDS", 0.01)
+    monkeypatch.setattr("dockyard.db.migrate.LOCK_TIMEOUT_MS", 50)
+    monkeypatch.setattr("dockyard.db.migrate.LOCK_RETRY_DELAY_SECONDS", 0.01)
     url, after = await make_database("lamps"), write_migrations(tmp_path / "after", 2)
     await migrate(url, write_migrations(tmp_path / "before", 1))
     script = after / "versions" / "0002_lamps.py"

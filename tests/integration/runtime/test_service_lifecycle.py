@@ -9,9 +9,9 @@ from contextlib import ExitStack
 import httpx
 import pytest
 
-from dockyard.local.polling import wait_until
-from dockyard.local.ports import free_port
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.ports import free_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 # A service with one background task, whose body the test supplies. It sends itself SIGTERM on the task's third run.
@@ -19,10 +19,10 @@ SERVICE_SCRIPT = """
 import asyncio, os, resource, signal, sys
 from contextlib import asynccontextmanager
 from pathlib import Path
-from libs.runtime.migrate import SchemaMismatchError
-from libs.edge.http_app import create_admin_app, create_app
-from libs.edge.serve import ServiceComponents, ServiceDefinition, main
-from libs.runtime.settings import ServiceSettings
+from dockyard.db.migrate import SchemaMismatchError
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
+from dockyard.runtime.settings import ServiceSettings
 from fastapi import APIRouter
 
 ended = 0
@@ -146,7 +146,7 @@ def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
 def test_idle_connection_is_still_served_during_port_handover() -> None:
     port = free_port()
     # A long handover delay keeps the test independent of timing.
-    slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
+    slow = "from dockyard.service import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
     script = slow.format(loop="await __import__('asyncio').Event().wait()")
     environment = environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true")
     service = subprocess.Popen([sys.executable, "-c", script], env=environment)
@@ -169,7 +169,7 @@ def test_stopping_process_gets_no_new_connections_on_a_shared_port() -> None:
     A connection that reached its accept queue would be reset when the listener closes.
     """
     port = free_port()
-    slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
+    slow = "from dockyard.service import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
     command = [sys.executable, "-c", slow.format(loop="await asyncio.Event().wait()")]
     with ExitStack() as stack:
 

@@ -12,9 +12,9 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from libs.kernel.errors import UnavailableError
-from libs.runtime.database import Database
-from libs.runtime.database_connection import Connection
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import UnavailableError
 from tests.conftest import DatabaseFactory
 from tests.transaction_rollback import rolled_back
 

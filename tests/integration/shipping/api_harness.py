@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 
-from dockyard_contracts.shipping.v1 import shipping_pb2_grpc
-from services.shipping.config import ShippingSettings
-from services.shipping.main import PROCESS
+from shipping.config import ShippingSettings
+from shipping.main import PROCESS
+from shop.shipping.v1 import shipping_pb2_grpc
 from tests.integration.edge.servers import serve_components
 
 

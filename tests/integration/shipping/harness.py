@@ -4,14 +4,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import ParticipantCommand, build_claim_request
-from libs.participant.service_assembly import ParticipantResources
-from services.shipping.adapters.order_confirmed_handler import ORDER_CONFIRMED
-from services.shipping.config import ShippingSettings
-from services.shipping.domain import Address, CarrierZoneCapacity
-from services.shipping.handlers import (
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.participant.barrier import BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import ParticipantCommand, build_claim_request
+from dockyard.participant.service_assembly import ParticipantResources
+from shipping.adapters.order_confirmed_handler import ORDER_CONFIRMED
+from shipping.config import ShippingSettings
+from shipping.domain import Address, CarrierZoneCapacity
+from shipping.handlers import (
     BookShipment,
     CreateCarrier,
     DispatchShipment,
@@ -20,7 +20,7 @@ from services.shipping.handlers import (
     build_booking_command,
     build_completion_command,
 )
-from services.shipping.main import MIGRATIONS, ShippingComponents
+from shipping.main import MIGRATIONS, ShippingComponents
 from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
 
 __all__ = ["MIGRATIONS", "ShippingHarness", "open_shipping"]

@@ -5,13 +5,13 @@ import asyncio
 import asyncpg
 import pytest
 
-from libs.kernel.errors import ConflictError, LockTimeoutError, UnavailableError
-from libs.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
-from libs.participant.command_options import CommandOptions
-from libs.participant.commands import ParticipantCommand
-from libs.resilience.deadline import Deadline
-from services.shipping.domain import Address, CarrierZoneCapacity, derive_shipment_id
-from services.shipping.handlers import CreateCarrier, ShippingAction, ShippingCommandResult
+from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.commands import ParticipantCommand
+from dockyard.resilience.deadline import Deadline
+from shipping.domain import Address, CarrierZoneCapacity, derive_shipment_id
+from shipping.handlers import CreateCarrier, ShippingAction, ShippingCommandResult
 from tests.integration.participant.harness import codes
 from tests.integration.shipping.harness import (
     BOOKING_WINDOW_DAYS,

@@ -2,11 +2,11 @@
 
 import pytest
 
-from dockyard_contracts.events.v1 import events_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.choreography.event_handler import CompensationRejectedError
-from libs.messaging.event_envelopes import DeliveredEvent
-from services.shipping.domain import derive_shipment_id
+from dockyard.choreography.event_handler import CompensationRejectedError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from shipping.domain import derive_shipment_id
+from shop.events.v1 import events_pb2
+from shop.kernel.v1 import kernel_pb2
 from tests.integration.participant.participant_adapters import to_delivery
 from tests.integration.shipping.harness import TOTAL_CAPACITY, ShippingHarness, dispatch
 

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.shipping.v1 import shipping_pb2
-from libs.edge.grpc_client import call_unary
-from libs.kernel.errors import InvalidRequestError
-from services.shipping.domain import derive_shipment_id
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc.client import call_unary
+from dockyard.v1 import participant_pb2
+from shipping.domain import derive_shipment_id
+from shop.kernel.v1 import kernel_pb2
+from shop.shipping.v1 import shipping_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.stub_coordinator import serve_coordinator
 from tests.integration.shipping.api_harness import ShippingApiClients, serve_shipping

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import ConflictError
-from services.shipping.domain import CarrierZoneCapacity, derive_shipment_id
+from dockyard.errors import ConflictError
+from shipping.domain import CarrierZoneCapacity, derive_shipment_id
 from tests.integration.shipping.harness import TOTAL_CAPACITY, ShippingHarness, book, cancel, confirm, dispatch, hold
 
 

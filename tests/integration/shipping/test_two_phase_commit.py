@@ -3,11 +3,11 @@
 import asyncio
 from datetime import date
 
-from libs.kernel.errors import UnavailableError
-from libs.participant.barrier import ExecutionMode
-from libs.participant.command_options import CommandOptions
-from services.shipping.domain import CarrierZoneCapacity, derive_shipment_id
-from services.shipping.handlers import ShippingCommandResult
+from dockyard.errors import UnavailableError
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.command_options import CommandOptions
+from shipping.domain import CarrierZoneCapacity, derive_shipment_id
+from shipping.handlers import ShippingCommandResult
 from tests.integration.participant.harness import POOL_SIZE, code
 from tests.integration.shipping.harness import TOTAL_CAPACITY, ShippingHarness, book, dispatch, prepare
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard.traces.otlp_receiver import run_receiver
-from dockyard.traces.spans import decode_spans
-from dockyard.traces.store import SpanStore
-from libs.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
-from libs.topology import HOST
+from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
+from dockyard.topology import HOST
+from dockyard_cli.traces.otlp_receiver import run_receiver
+from dockyard_cli.traces.spans import decode_spans
+from dockyard_cli.traces.store import SpanStore
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SpanExportRunner = Callable[..., list[ExportTraceServiceRequest]]

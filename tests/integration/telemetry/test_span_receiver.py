@@ -7,8 +7,8 @@ import grpc
 import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard.traces.otlp_receiver import SERVICE, run_receiver
-from dockyard.traces.store import SpanStore
+from dockyard_cli.traces.otlp_receiver import SERVICE, run_receiver
+from dockyard_cli.traces.store import SpanStore
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 MB = 1_000_000

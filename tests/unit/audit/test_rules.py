@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from dockyard.audit.records import (
+from shop.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
     ChoreographyStatusRecord,
@@ -22,8 +22,8 @@ from dockyard.audit.records import (
     ShipmentRecord,
     StockDeductionRecord,
 )
-from dockyard.audit.rules import RULES, audit_records
-from dockyard.audit.transaction_index import build_index
+from shop.audit.rules import RULES, audit_records
+from shop.audit.transaction_index import build_index
 
 # Three orchestrated orders (confirmed, rejected, pending), a pending TCC order with all its holds, a rejected two-phase
 # commit order, and a pending choreographed order.

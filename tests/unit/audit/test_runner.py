@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from dockyard.audit.findings_accumulator import FindingsAccumulator
-from dockyard.audit.records import (
+from shop.audit.findings_accumulator import FindingsAccumulator
+from shop.audit.records import (
     AuditRecords,
     ChoreographyStatusRecord,
     LedgerEntrySumRecord,
@@ -15,8 +15,8 @@ from dockyard.audit.records import (
     SagaStatusRecord,
     ShipmentRecord,
 )
-from dockyard.audit.rules import GuaranteeViolation
-from dockyard.audit.runner import SCANS_MAX, AuditReport, run_audit
+from shop.audit.rules import GuaranteeViolation
+from shop.audit.runner import SCANS_MAX, AuditReport, run_audit
 from tests.fakes.manual_clock import ManualClock
 
 ORDER = OrderRecord("ord_1", "pending", 1, 250, "EUR", {"rope": 1}, "naive", "ada")

@@ -1,7 +1,7 @@
 """Tests for audit warnings, which report dead letters and forced admin actions without failing the audit."""
 
-from dockyard.audit.records import AuditRecords, DeadLetterCountRecord, ForcedAdminActionRecord
-from dockyard.audit.warnings import AuditWarning, collect_warnings
+from shop.audit.records import AuditRecords, DeadLetterCountRecord, ForcedAdminActionRecord
+from shop.audit.warnings import AuditWarning, collect_warnings
 
 
 def test_dead_letters_and_forced_actions_produce_warnings() -> None:

@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
-from libs.choreography.rules import ChoreographyRule, ServiceRules
-from libs.participant.barrier import ExecutionMode, Operation
-from services.inventory import choreography as inventory
-from services.order import choreography as order_service
-from services.order.domain import Order
-from services.payment import choreography as payment
-from services.shipping import choreography as shipping
+from dockyard.choreography.rules import ChoreographyRule, ServiceRules
+from dockyard.participant.barrier import ExecutionMode, Operation
+from inventory import choreography as inventory
+from order import choreography as order_service
+from order.domain import Order
+from payment import choreography as payment
+from shipping import choreography as shipping
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.invariants import find_violation
 from tests.unit.checkout_model_checking.participant_model import (

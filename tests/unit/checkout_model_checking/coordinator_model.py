@@ -1,8 +1,8 @@
 """A state model of a saga-based checkout for model checking: coordinators, logs, the order and two participants.
 
-A coordinator runs `libs.saga.state_machine` on the production saga definitions, reduced to two participants and few
-attempts. It writes its log like `libs.saga.executor`: decisions are durable before it continues, and other entries may
-be lost in a crash. A slow coordinator may continue after another one has taken over.
+A coordinator runs `dockyard.saga.state_machine` on the production saga definitions, reduced to two participants and few
+attempts. It writes its log like `dockyard.saga.executor`: decisions are durable before it continues, and other entries
+may be lost in a crash. A slow coordinator may continue after another one has taken over.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import product
 
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.transaction_outcome import TransactionOutcome
-from libs.saga import state_machine
-from libs.saga.definition import Saga
-from libs.saga.log_entries import (
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.saga import state_machine
+from dockyard.saga.definition import Saga
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     FaultKind,
@@ -28,7 +28,7 @@ from libs.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.state_machine import (
+from dockyard.saga.state_machine import (
     ExecutorInstruction,
     RunStepInstruction,
     SagaPhase,
@@ -36,8 +36,8 @@ from libs.saga.state_machine import (
     UndoStepInstruction,
     WriteLogInstruction,
 )
-from services.order.domain import Order
-from services.order.saga import to_checkout_input
+from order.domain import Order
+from order.saga import to_checkout_input
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.coordinator_model_state import (
     WAITING,

@@ -5,8 +5,8 @@ Each function returns a description of the violation, or an empty string. G2 to 
 
 from collections.abc import Callable, Sequence
 
-from services.order.domain import Order, OrderStatus
-from services.shipping.domain import ShipmentStatus as Record
+from order.domain import Order, OrderStatus
+from shipping.domain import ShipmentStatus as Record
 from tests.unit.checkout_model_checking.participant_model import ParticipantState
 
 Invariant = Callable[[Order, Sequence[ParticipantState]], str]

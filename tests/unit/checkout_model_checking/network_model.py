@@ -10,7 +10,7 @@ to a slow coordinator, so responses in flight are not modelled.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from libs.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import ExecutionMode, Operation
 
 # Values of `CommandMessage.participant`: `ORDER`, or an index into `PARTICIPANTS`.
 ORDER = -1

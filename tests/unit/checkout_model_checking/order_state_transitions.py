@@ -8,11 +8,11 @@ from functools import cache
 
 from msgspec.structs import replace
 
-from libs.kernel.errors import ConflictError, RejectedError
-from libs.kernel.money import Money
-from libs.participant.transaction_outcome import TransactionOutcome
-from services.order import domain
-from services.order.domain import Address, Order, OrderPlaced, OrderStatus, PricedLine
+from dockyard.errors import ConflictError, RejectedError
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from order import domain
+from order.domain import Address, Order, OrderPlaced, OrderStatus, PricedLine
+from shop.money import Money
 
 AT = datetime(2024, 5, 17, tzinfo=UTC)
 LAMP = Money(4900, "EUR")

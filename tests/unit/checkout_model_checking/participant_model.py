@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import DockyardError, RejectedError
-from libs.participant.barrier import (
+from dockyard.errors import DockyardError, RejectedError
+from dockyard.participant.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,
@@ -28,8 +28,8 @@ from libs.participant.barrier import (
     do_key,
     evaluate_claim,
 )
-from libs.participant.stored_results import StoredResult, rejection_result, result_from_claim, should_store
-from services.shipping.domain import INITIAL_STATUS, ShipmentStatus, status_after
+from dockyard.participant.stored_results import StoredResult, rejection_result, result_from_claim, should_store
+from shipping.domain import INITIAL_STATUS, ShipmentStatus, status_after
 
 DONE, REJECTED, NO_RESPONSE = "done", "rejected", "no response"
 CHARGED, DECLINED, REFUNDED = "charged", "declined", "refunded"

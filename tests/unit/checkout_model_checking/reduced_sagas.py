@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from libs.saga.definition import RetryPolicy, Saga, StepKind
-from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+from dockyard.saga.definition import RetryPolicy, Saga, StepKind
+from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 
 # Inventory behaves like shipping. One participant that calls a provider and one that does not are enough.
 OMITTED_STEPS = frozenset({"deduct-stock", "restock", "hold-stock", "confirm-stock", "prepare-stock", "commit-stock"})

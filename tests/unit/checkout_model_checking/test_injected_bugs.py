@@ -4,11 +4,11 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from libs.participant.transaction_outcome import TransactionOutcome
-from libs.saga import state_machine
-from libs.saga.definition import Saga, StepKind
-from libs.saga.state_machine import ExecutorInstruction, RunStepInstruction, SagaState
-from services.order.domain import Order
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.saga import state_machine
+from dockyard.saga.definition import Saga, StepKind
+from dockyard.saga.state_machine import ExecutorInstruction, RunStepInstruction, SagaState
+from order.domain import Order
 from tests.unit.checkout_model_checking import choreography_model, order_state_transitions
 from tests.unit.checkout_model_checking.choreography_model import ChoreographyModel
 from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides

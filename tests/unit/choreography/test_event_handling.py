@@ -6,11 +6,11 @@ import pytest
 from google.protobuf.message import DecodeError, Message
 from msgspec.structs import replace
 
-from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.event_mapping import build_result_event, match_rules, should_handle
-from libs.kernel.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
-from libs.messaging.event_envelopes import DeliveredEvent
-from services.inventory.choreography import RULES
+from dockyard.choreography.event_mapping import build_result_event, match_rules, should_handle
+from dockyard.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from inventory.choreography import RULES
+from shop.events.v1 import events_pb2
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

@@ -1,6 +1,6 @@
 """A test of `free_port`, which picks ports for servers that are not listening yet."""
 
-from dockyard.local.ports import free_port
+from dockyard_cli.local.ports import free_port
 
 
 def test_free_port_does_not_repeat_recent_ports() -> None:

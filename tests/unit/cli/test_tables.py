@@ -5,7 +5,7 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from dockyard.tables import PlainTextLine, ResponsiveTable
+from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
 ORDER = "ord_01a283941b2d74f4895bdfea514cf646"
 PAYMENT = "pay_973ce9e5d3bc0b7a06fc1a34866c56b5"

@@ -10,8 +10,8 @@ import typer
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.cli import HELP_SECTIONS, create_app, has_json_flag
-from dockyard.options_and_output import (
+from dockyard_cli.cli import HELP_SECTIONS, create_app, has_json_flag
+from dockyard_cli.options_and_output import (
     escape_unprintable,
     escape_unprintable_json,
     exit_codes_help,

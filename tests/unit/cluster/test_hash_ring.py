@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from libs.cluster.hash_ring import HashRing
+from dockyard.cluster.hash_ring import HashRing
 
 KEYS = [f"ord_{number:06}" for number in range(20_000)]
 OWNERS = [1, 2, 1, 2, 3, 2, 2, 1]

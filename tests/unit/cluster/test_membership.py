@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from libs.cluster.lease import RENEWALS_PER_TTL, Lease
-from libs.cluster.lease_store import LEASE_LOST, Member
-from libs.cluster.membership import ClusterMembership
-from libs.kernel.errors import UnavailableError
+from dockyard.cluster.lease import RENEWALS_PER_TTL, Lease
+from dockyard.cluster.lease_store import LEASE_LOST, Member
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.errors import UnavailableError
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import advance_time, run_until_idle
@@ -97,7 +97,7 @@ async def test_lease_of_a_dead_local_process_is_released_immediately(monkeypatch
     clock = ManualClock()
     leases = MemoryLeaseStore(clock)
     killed = await leases.acquire("killed")
-    monkeypatch.setattr("libs.cluster.membership.has_exited", lambda process: process == "killed")
+    monkeypatch.setattr("dockyard.cluster.membership.has_exited", lambda process: process == "killed")
     member = ClusterMembership(leases, clock)
     await member.join()
     assert killed not in member.peer_tokens

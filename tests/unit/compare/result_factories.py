@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from dockyard.compare.plan import COORDINATION_MODES, NAIVE
-from dockyard.compare.result import (
+from shop.compare.plan import COORDINATION_MODES, NAIVE
+from shop.compare.result import (
     SCHEMA,
     ComparisonResult,
     CoordinationModeResult,

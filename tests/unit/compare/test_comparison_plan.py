@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.compare.plan import (
+from dockyard.errors import InvalidRequestError
+from shop.compare.plan import (
     COORDINATION_MODES,
     GUARANTEED_MODES,
     NAIVE,
@@ -17,7 +18,6 @@ from dockyard.compare.plan import (
     rotate_modes,
     split_evenly,
 )
-from libs.kernel.errors import InvalidRequestError
 
 
 def test_each_mode_runs_in_each_position_equally_often() -> None:

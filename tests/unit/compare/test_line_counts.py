@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.compare.lines_of_code import (
+from shop.compare.lines_of_code import (
     SourceFileOrDefinition,
     count_lines,
     count_mode_lines,
     find_missing_units,
     list_source_units,
 )
-from dockyard.compare.plan import COORDINATION_MODES
+from shop.compare.plan import COORDINATION_MODES
 
 SOURCE = '''"""A module docstring.
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import msgspec
 from rich.console import Console
 
-from dockyard.compare import schema
-from dockyard.compare.plan import COORDINATION_MODES
-from dockyard.compare.result import ComparisonResult
-from dockyard.compare.result_table import render_comparison
-from dockyard.options_and_output import load_plotter
+from dockyard_cli.options_and_output import load_plotter
+from shop.compare import schema
+from shop.compare.plan import COORDINATION_MODES
+from shop.compare.result import ComparisonResult
+from shop.compare.result_table import render_comparison
 from tests.unit.compare.result_factories import make_comparison, make_mode_result, with_violations
 
 
@@ -46,12 +46,12 @@ def test_json_names_its_schema_and_round_trips() -> None:
     encoded = msgspec.json.encode(result)
 
     assert msgspec.json.decode(encoded, type=ComparisonResult) == result
-    assert msgspec.json.decode(encoded)["schema"] == "dockyard.compare/1"
+    assert msgspec.json.decode(encoded)["schema"] == "shop.compare/1"
     assert [mode["coordination"] for mode in msgspec.json.decode(encoded)["modes"]] == list(COORDINATION_MODES)
 
 
 def test_plot_is_a_png(tmp_path: Path) -> None:
-    load_plotter("dockyard.compare.plot")(make_comparison(), tmp_path / "modes.png")
+    load_plotter("shop.compare.plot")(make_comparison(), tmp_path / "modes.png")
 
     assert (tmp_path / "modes.png").read_bytes().startswith(b"\x89PNG")
 

@@ -5,7 +5,8 @@ from itertools import repeat
 
 import pytest
 
-from dockyard.drill.open_loop_load import (
+from dockyard.runtime.clock import SystemClock
+from shop.drill.open_loop_load import (
     REJECTION_STATUSES,
     ClientRetryProfile,
     OpenLoopLoadGenerator,
@@ -15,8 +16,7 @@ from dockyard.drill.open_loop_load import (
     count_served_by_second,
     find_recovery_second,
 )
-from dockyard.load.order_generator import GeneratedOrder, OrderFailureScenario
-from libs.runtime.clock import SystemClock
+from shop.load.order_generator import GeneratedOrder, OrderFailureScenario
 
 ORDER = GeneratedOrder("key", OrderFailureScenario.NONE, {"coordination": "orchestrated"})
 

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.commands.drill import SUMMARIES
-from dockyard.drill.definition import VIOLATIONS_METRIC
-from dockyard.drill.registry import DRILLS
-from dockyard.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
-from dockyard.options_and_output import load_plotter
-from dockyard.run_without_safeguards import safeguards_without
+from dockyard_cli.commands.drill import SUMMARIES
+from dockyard_cli.options_and_output import load_plotter
+from dockyard_cli.run_without_safeguards import safeguards_without
+from shop.drill.definition import VIOLATIONS_METRIC
+from shop.drill.registry import DRILLS
+from shop.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
 
 DRILL = replace(
     DRILLS["overload"],
@@ -62,5 +62,5 @@ def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
 
 
 def test_the_plot_is_a_png(tmp_path: Path) -> None:
-    load_plotter("dockyard.drill.plot")(build_report({}), tmp_path / "drill.png")
+    load_plotter("shop.drill.plot")(build_report({}), tmp_path / "drill.png")
     assert (tmp_path / "drill.png").read_bytes().startswith(b"\x89PNG")

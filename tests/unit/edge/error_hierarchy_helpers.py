@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from libs.kernel.errors import DockyardError
+from dockyard.errors import DockyardError
 
 # The packages that run in servers. Errors defined by the CLI or the tests never reach a client.
 SERVER_PACKAGES = frozenset({"libs", "services"})
@@ -17,7 +17,7 @@ def walk_subclasses(root: type[Exception]) -> Iterator[type[Exception]]:
 
 
 def kernel_error_classes() -> Iterator[type[DockyardError]]:
-    """Yield the error classes of `libs.kernel.errors`, regardless of which other modules are imported."""
+    """Yield the error classes of `dockyard.errors`, regardless of which other modules are imported."""
     return (
         error_class  # type: ignore[misc]
         for error_class in walk_subclasses(DockyardError)

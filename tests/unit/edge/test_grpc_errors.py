@@ -8,8 +8,7 @@ from google.rpc import code_pb2, error_details_pb2, status_pb2
 from grpc.aio import AioRpcError, Metadata
 from grpc_status import rpc_status
 
-from libs.edge.grpc_errors import STATUS_CODES, STATUS_DETAILS_KEY, from_rpc_error, to_rich_status, to_status_code
-from libs.kernel.errors import (
+from dockyard.errors import (
     ConflictError,
     DockyardError,
     IdempotencyKeyReusedError,
@@ -23,6 +22,7 @@ from libs.kernel.errors import (
     UnavailableError,
     get_retry_after,
 )
+from dockyard.grpc.errors import STATUS_CODES, STATUS_DETAILS_KEY, from_rpc_error, to_rich_status, to_status_code
 from tests.unit.edge.error_hierarchy_helpers import unmapped_errors
 
 EXPECTED_CODES = {

@@ -3,17 +3,17 @@
 import pytest
 from google.protobuf.message import Message
 
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge import grpc_validation
-from libs.edge.grpc_server import BATCH_REQUEST_BYTES_MAX
-from libs.edge.grpc_validation import REPEATED_MESSAGES_MAX, REPEATED_STRINGS_MAX, validate_message
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import FIELD_CONSTRAINTS
-from libs.saga.remote_participant import COMMANDS_PER_CALL_MAX
-from services.order.domain import LINES_MAX
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc import validation as grpc_validation
+from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX
+from dockyard.grpc.validation import REPEATED_MESSAGES_MAX, REPEATED_STRINGS_MAX, validate_message
+from dockyard.saga.remote_participant import COMMANDS_PER_CALL_MAX
+from dockyard.v1 import participant_pb2
+from dockyard.validation import FIELD_CONSTRAINTS
+from order.domain import LINES_MAX
+from shop.inventory.v1 import inventory_pb2
+from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import order_pb2
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
-from libs.edge.http_app import fingerprint, parse_prefer_wait
-from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.kernel.errors import InvalidRequestError
+from dockyard.errors import InvalidRequestError
+from dockyard.http.app import fingerprint, parse_prefer_wait
+from dockyard.http.page_tokens import decode_page_token, encode_page_token
 
 VISIBLE_ASCII = st.characters(min_codepoint=ord("!"), max_codepoint=ord("~"))
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from libs.edge.json_bodies import JSON_KEYS_MAX, parse_json
-from libs.kernel.errors import InvalidRequestError
+from dockyard.errors import InvalidRequestError
+from dockyard.http.json_bodies import JSON_KEYS_MAX, parse_json
 
 INVALID_BODIES = {
     "duplicate key": b'{"quantity": 1, "quantity": 2}',

@@ -1,8 +1,8 @@
 import msgspec
 import pytest
 
-from libs.edge.problem_details import HTTP_STATUSES, TITLES, Problem, problem_response, to_http_status
-from libs.kernel.errors import DockyardError, RejectedError
+from dockyard.errors import DockyardError, RejectedError
+from dockyard.http.problem_details import HTTP_STATUSES, TITLES, Problem, problem_response, to_http_status
 from tests.tracing import in_trace
 from tests.unit.edge.error_hierarchy_helpers import unmapped_errors, walk_subclasses
 
@@ -31,19 +31,19 @@ def test_every_error_has_an_http_status() -> None:
 
 def test_unmapped_error_class_is_detected() -> None:
     class SampleRootError(Exception):
-        __module__ = "libs.kernel.errors"
+        __module__ = "dockyard.errors"
 
     class SampleMappedError(SampleRootError):
-        __module__ = "libs.kernel.errors"
+        __module__ = "dockyard.errors"
 
     class SampleMappedSubclassError(SampleMappedError):
-        __module__ = "services.order.domain"
+        __module__ = "order.domain"
 
     class SampleUnmappedError(SampleRootError):
-        __module__ = "services.order.domain"
+        __module__ = "order.domain"
 
     class SampleCliError(SampleRootError):
-        __module__ = "dockyard.cli"
+        __module__ = "dockyard_cli.cli"
 
     assert set(walk_subclasses(SampleRootError)) == {
         SampleRootError,

@@ -10,18 +10,22 @@ import grpc
 import pytest
 from grpc.aio import AioRpcError, Metadata
 
-from libs.edge.grpc_errors import from_rpc_error
-from libs.edge.problem_details import HTTP_STATUSES, TITLES
-from libs.edge.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHandlingAdvice
-from libs.kernel.errors import DockyardError
-from services.order.domain import OrderStatus
-from services.psp.domain import DECLINES, ChargeStatus
+from dockyard.errors import DockyardError
+from dockyard.grpc.errors import from_rpc_error
+from dockyard.http.problem_details import HTTP_STATUSES, TITLES
+from dockyard.http.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHandlingAdvice
+from order.domain import OrderStatus
+from psp.domain import DECLINES, ChargeStatus
 from tests.architecture.source_files import callee_name, modules
 from tests.unit.edge.error_hierarchy_helpers import walk_subclasses
 
-TABLE_PATH = "libs/edge/problem_types.py"
+TABLE_PATH = "libs/dockyard/http/problem_types.py"
 # These modules return error codes without raising a DockyardError.
-EDGE_MODULE_PATHS = ("libs/edge/problem_details.py", "libs/edge/http_app.py", "libs/edge/http_limits.py")
+EDGE_MODULE_PATHS = (
+    "libs/dockyard/http/problem_details.py",
+    "libs/dockyard/http/app.py",
+    "libs/dockyard/http/limits.py",
+)
 KEBAB = re.compile(r"[a-z]+(-[a-z]+)+")
 # Codes that are built with an f-string, and their possible values.
 TEMPLATES: Mapping[str, Sequence[str]] = {

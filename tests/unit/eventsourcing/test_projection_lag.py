@@ -1,7 +1,7 @@
 """Tests of computing how far a read model (projection) lags behind the event store, and how long it is blocked."""
 
-from libs.eventsourcing.projection_lag import LagTracker
-from libs.eventsourcing.store import EventPage
+from dockyard.eventsourcing.projection_lag import LagTracker
+from dockyard.eventsourcing.store import EventPage
 
 
 def page(reached: int, settled: int, newest: int) -> EventPage:

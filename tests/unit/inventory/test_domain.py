@@ -1,9 +1,8 @@
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import InvalidRequestError, RejectedError
-from libs.kernel.money import Money
-from services.inventory.domain import (
+from dockyard.errors import InvalidRequestError, RejectedError
+from inventory.domain import (
     INITIAL_MOVEMENTS,
     ON_HAND_MAX,
     TRANSITION_MOVEMENTS,
@@ -21,6 +20,7 @@ from services.inventory.domain import (
     update_listing,
     validate_lines,
 )
+from shop.money import Money
 
 LAMP = new_product("lamp", "Lamp", Money(4900, "EUR"), 5)
 ROPE = new_product("rope", "Rope", Money(250, "EUR"), 1)

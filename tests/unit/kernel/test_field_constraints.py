@@ -8,21 +8,20 @@ import pytest
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from pydantic import TypeAdapter, ValidationError
 
-from dockyard_contracts.coordination.v1 import coordination_pb2
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.messages.v1 import messages_pb2
-from dockyard_contracts.order.v1 import admin_pb2, order_pb2, projections_pb2
-from dockyard_contracts.payment.v1 import payment_pb2
-from dockyard_contracts.shipping.v1 import shipping_pb2
-from libs.edge.json_bodies import field_constraints, optional_field_constraints
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.field_constraints import (
+from dockyard.errors import InvalidRequestError
+from dockyard.http.json_bodies import field_constraints, optional_field_constraints
+from dockyard.v1 import coordination_pb2, messages_pb2
+from dockyard.validation import (
     FIELD_CONSTRAINTS,
     VERSION_MAX,
     validate_field,
     validate_timestamp,
     validate_version,
 )
+from shop.inventory.v1 import inventory_pb2
+from shop.order.v1 import admin_pb2, order_pb2, projections_pb2
+from shop.payment.v1 import payment_pb2
+from shop.shipping.v1 import shipping_pb2
 
 CONTRACTS = (
     coordination_pb2,

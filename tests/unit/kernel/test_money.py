@@ -2,8 +2,8 @@
 
 import pytest
 
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.money import Money
+from dockyard.errors import InvalidRequestError
+from shop.money import Money
 
 
 @pytest.mark.parametrize(

@@ -6,14 +6,14 @@ import pytest
 from rich.console import Console
 from typer.testing import CliRunner
 
-from dockyard.audit.rules import GuaranteeViolation
-from dockyard.audit.runner import AuditReport
-from dockyard.cli import create_app
-from dockyard.commands import audit, demo
-from dockyard.load.closed_loop import FinishedOrderResult, LoadResults
-from dockyard.load.crash_recovery_demo import DemoResult
-from dockyard.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
-from dockyard.local.options import PlatformOptions, with_naive_allowed
+from dockyard_cli.cli import create_app
+from dockyard_cli.commands import audit, demo
+from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from shop.audit.rules import GuaranteeViolation
+from shop.audit.runner import AuditReport
+from shop.load.closed_loop import FinishedOrderResult, LoadResults
+from shop.load.crash_recovery_demo import DemoResult
+from shop.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
 
 RECORD_COUNTS = {"orders": 2, "parked_orders": 0}
 UNREFUNDED = GuaranteeViolation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "250 EUR not refunded", "naive")

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
-from dockyard.load import closed_loop
-from dockyard.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
-from dockyard.load.http_client import HttpConnection
-from dockyard.load.order_generator import UNKNOWN_SKU, CoordinationMode, GeneratedOrder, OrderGenerator, OrderSize
-from libs.kernel.errors import InDoubtError, InvalidRequestError
+from dockyard.errors import InDoubtError, InvalidRequestError
+from shop.load import closed_loop
+from shop.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
+from shop.load.http_client import HttpConnection
+from shop.load.order_generator import UNKNOWN_SKU, CoordinationMode, GeneratedOrder, OrderGenerator, OrderSize
 from tests.fakes.manual_clock import ManualClock
 
 HOST = "127.0.0.1"

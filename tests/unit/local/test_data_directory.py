@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local import control_requests, state
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.os_user import OsUser, check_reachable, find_blocking_directory
-from dockyard.local.platform_home import ROOT_HOME, PlatformHomeDirectory, default_home
-from dockyard.local.process_specs import check_secrets
-from dockyard.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
-from libs.runtime.process_liveness import ProcessIdentity
+from dockyard.runtime.process_liveness import ProcessIdentity
+from dockyard_cli.local import control_requests, state
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.os_user import OsUser, check_reachable, find_blocking_directory
+from dockyard_cli.local.platform_home import ROOT_HOME, PlatformHomeDirectory, default_home
+from dockyard_cli.local.process_specs import check_secrets
+from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
 from tests.unit.local.full_disk_simulation import simulate_full_disk
 
 PERSISTENT = PersistentPortsAndSecrets(

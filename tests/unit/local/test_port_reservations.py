@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from dockyard.local import ports
-from dockyard.local.ports import PortReservations, free_port, is_free
-from dockyard.local.service_config import assign_replica_ports
+from dockyard_cli.local import ports
+from dockyard_cli.local.ports import PortReservations, free_port, is_free
+from dockyard_cli.local.service_config import assign_replica_ports
 
 
 @contextmanager

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.commands.platform import REPLICAS_MAX
-from dockyard.local.platform_home import PlatformHomeDirectory
-from dockyard.local.postgres import PostgresConfig, accepts_connections, read_data_version
-from dockyard.local.process_specs import postgres_config
-from dockyard.local.state import PersistentPortsAndSecrets
-from libs.runtime.database import SHORT_LOCK_POOL_SIZE
-from libs.runtime.settings import ParticipantSettings
+from dockyard.db.database import SHORT_LOCK_POOL_SIZE
+from dockyard.runtime.settings import ParticipantSettings
+from dockyard_cli.commands.platform import REPLICAS_MAX
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.postgres import PostgresConfig, accepts_connections, read_data_version
+from dockyard_cli.local.process_specs import postgres_config
+from dockyard_cli.local.state import PersistentPortsAndSecrets
 
 PID_FILE = "{pid}\n{data}\n1700000000\n8110\n\n127.0.0.1\n  1234567         3\n{status}\n"
 

@@ -6,21 +6,21 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from dockyard.cli import create_app
-from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.platform_home import PlatformHomeDirectory
-from dockyard.local.process_monitor import READY_TIMEOUT_SECONDS
-from dockyard.local.process_specs import POSTGRES_PORT, REDIS_PORT, service_spec
-from dockyard.local.service_config import (
+from dockyard.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor
+from dockyard.topology import SERVICE_NAMES, SERVICES
+from dockyard_cli.cli import create_app
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS
+from dockyard_cli.local.process_specs import POSTGRES_PORT, REDIS_PORT, service_spec
+from dockyard_cli.local.service_config import (
     PORT_OFFSET_STEP,
     check_no_overrides,
     service_environ,
     services_at_offset,
     with_replicas,
 )
-from dockyard.local.state import PersistentPortsAndSecrets
-from libs.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor
-from libs.topology import SERVICE_NAMES, SERVICES
+from dockyard_cli.local.state import PersistentPortsAndSecrets
 from tests.fakes.manual_clock import ManualClock
 
 DATABASE = "postgresql://dockyard_order:secret@127.0.0.1:5432/dockyard_order"

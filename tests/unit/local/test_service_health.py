@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.commands.platform import _health_notes
-from dockyard.local.health_metrics import ServiceHealthMetrics, parse_health
-from dockyard.local.platform import ServiceAddress
-from dockyard.local.status import ProcessStatusReport, get_deployment_status
-from dockyard.remote_deployment import RemoteDeployment
-from libs.kernel.errors import UnavailableError
-from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from libs.telemetry import metrics
+from dockyard.errors import UnavailableError
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from dockyard.telemetry import metrics
+from dockyard_cli.commands.platform import _health_notes
+from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
+from dockyard_cli.local.platform import ServiceAddress
+from dockyard_cli.local.status import ProcessStatusReport, get_deployment_status
+from dockyard_cli.remote_deployment import RemoteDeployment
 
 
 async def fail() -> None:
@@ -33,7 +33,7 @@ async def test_breaker_states_are_parsed_and_open_ones_displayed() -> None:
 
 def test_stalled_sagas_are_reported_as_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "dockyard.local.status.fetch_health",
+        "dockyard_cli.local.status.fetch_health",
         lambda _: ServiceHealthMetrics(lag_seconds={"sagas": 600.0, "outbox": 1.0}),
     )
     status = get_deployment_status(

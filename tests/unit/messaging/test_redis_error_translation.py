@@ -9,8 +9,8 @@ import pytest
 from redis.asyncio import ConnectionPool, Redis
 from redis.exceptions import RedisError
 
-from libs.kernel.errors import UnavailableError
-from libs.messaging.redis_streams import RedisStreamsBroker
+from dockyard.errors import UnavailableError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.integration.messaging.harness import make_event
 from tests.redis_namespace import NAMESPACE
 

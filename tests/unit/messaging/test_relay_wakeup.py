@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from libs.messaging import relay as relays
-from libs.messaging.relay import OutboxRelay
+from dockyard.messaging import relay as relays
+from dockyard.messaging.relay import OutboxRelay
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

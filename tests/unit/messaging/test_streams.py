@@ -2,9 +2,9 @@
 
 import pytest
 
-from libs.messaging.consumer import split_at_gaps
-from libs.messaging.event_envelopes import DeliveredEvent
-from libs.messaging.stream_partitioning import published_streams, stream_for, subscribed_streams
+from dockyard.messaging.consumer import split_at_gaps
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.stream_partitioning import published_streams, stream_for, subscribed_streams
 
 
 def test_every_published_stream_is_read_by_its_consumer_groups() -> None:

@@ -2,15 +2,15 @@
 
 from datetime import UTC, datetime, timedelta
 
-from libs.kernel.money import Money
-from libs.saga.definition import Saga
-from libs.saga.log import LogRecord, SagaInstance, StoredSaga
-from libs.saga.log_entries import AnyLogEntry, Started
-from libs.saga.state_machine import SagaState, fold
-from services.order import domain
-from services.order.admin_ports import SagaActionTarget
-from services.order.domain import ORCHESTRATED, Address, Order, OrderPlaced, PricedLine
-from services.order.saga import CANCELLATION, CancellationSagaInput, to_checkout_input
+from dockyard.saga.definition import Saga
+from dockyard.saga.log import LogRecord, SagaInstance, StoredSaga
+from dockyard.saga.log_entries import AnyLogEntry, Started
+from dockyard.saga.state_machine import SagaState, fold
+from order import domain
+from order.admin_ports import SagaActionTarget
+from order.domain import ORCHESTRATED, Address, Order, OrderPlaced, PricedLine
+from order.saga import CANCELLATION, CancellationSagaInput, to_checkout_input
+from shop.money import Money
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATER = NOON + timedelta(minutes=5)

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.errors import ConflictError, InvalidRequestError
-from libs.saga.definition import Saga, Step, StepKind
-from libs.saga.log import COMPENSATING, PARKED, RUNNING
-from libs.saga.log_entries import (
+from dockyard.errors import ConflictError, InvalidRequestError
+from dockyard.saga.definition import Saga, Step, StepKind
+from dockyard.saga.log import COMPENSATING, PARKED, RUNNING
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,
@@ -25,9 +25,9 @@ from libs.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.state_machine import SagaPhase
-from services.order import domain
-from services.order.admin_action_rules import (
+from dockyard.saga.state_machine import SagaPhase
+from order import domain
+from order.admin_action_rules import (
     COMPENSATED_BY_OPERATOR,
     FORCED_CLOSE,
     AdminSagaLogEntry,
@@ -37,15 +37,15 @@ from services.order.admin_action_rules import (
     list_outstanding_steps,
     validate_request,
 )
-from services.order.admin_ports import (
+from order.admin_ports import (
     AdminActionRequest,
     AdminActionType,
     SagaActionTarget,
     UncoordinatedActionTarget,
     validate_state_filter,
 )
-from services.order.domain import CHOREOGRAPHED, NAIVE, Order
-from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+from order.domain import CHOREOGRAPHED, NAIVE, Order
+from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.order.builders import LATER, NOON, make_order, saga_with_log
 
 CONFIRMED = make_order(domain.OrderConfirmed(LATER))

@@ -9,20 +9,20 @@ from dataclasses import replace
 
 import pytest
 
-from libs.kernel.errors import ConflictError
-from libs.saga.definition import RetryPolicy, Saga, StepKind
-from libs.saga.log_entries import CancelRequested
-from libs.saga.state_machine import FORCED, SagaPhase, SagaState
-from services.order import admin_action_rules, domain
-from services.order.admin_action_rules import (
+from dockyard.errors import ConflictError
+from dockyard.saga.definition import RetryPolicy, Saga, StepKind
+from dockyard.saga.log_entries import CancelRequested
+from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
+from order import admin_action_rules, domain
+from order.admin_action_rules import (
     COMPENSATED_BY_OPERATOR,
     AdminSagaLogEntry,
     decide_log_entry,
     decide_saga_event,
 )
-from services.order.admin_ports import AdminActionRequest, AdminActionType, SagaActionTarget
-from services.order.domain import Order
-from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+from order.admin_ports import AdminActionRequest, AdminActionType, SagaActionTarget
+from order.domain import Order
+from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.order.builders import LATER, make_order, make_saga_transaction
 from tests.unit.saga.model_checker import (
     DONE,

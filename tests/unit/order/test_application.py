@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.errors import DockyardError, UnavailableError
-from libs.kernel.money import Money
-from libs.resilience.admission import AdmissionController
-from libs.runtime.batching import Batcher
-from libs.runtime.clock import IdGenerator
-from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry
-from services.order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
-from services.order.domain import Address, OrderLine, OrderStatus, fold, place
-from services.order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest
+from dockyard.errors import DockyardError, UnavailableError
+from dockyard.resilience.admission import AdmissionController
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import IdGenerator
+from order.adapters.order_subscriptions import OrderSubscriptionRegistry
+from order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
+from order.domain import Address, OrderLine, OrderStatus, fold, place
+from order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest
+from shop.money import Money
 from tests.card_encryption_keys import ENCRYPTOR
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -5,10 +5,10 @@ from datetime import UTC, datetime
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.money import Money
-from libs.saga.definition import Saga
-from services.order.domain import Address, OrderLine, PlaceOrder, fold, place
-from services.order.saga import CHECKOUT_SAGAS, BookShipment, ChargeCard, DeductStock, to_checkout_input
+from dockyard.saga.definition import Saga
+from order.domain import Address, OrderLine, PlaceOrder, fold, place
+from order.saga import CHECKOUT_SAGAS, BookShipment, ChargeCard, DeductStock, to_checkout_input
+from shop.money import Money
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")

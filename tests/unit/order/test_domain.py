@@ -3,9 +3,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import ConflictError, InvalidRequestError, RejectedError
-from libs.kernel.money import MINOR_UNITS_MAX, Money
-from services.order.domain import (
+from dockyard.errors import ConflictError, InvalidRequestError, RejectedError
+from order.domain import (
     ABANDONED_AFTER_SECONDS,
     TRANSITIONS,
     Address,
@@ -31,6 +30,7 @@ from services.order.domain import (
     ship,
     validate_place_order,
 )
+from shop.money import MINOR_UNITS_MAX, Money
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")

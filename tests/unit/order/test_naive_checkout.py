@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from libs.kernel.money import Money
-from libs.runtime.batching import Batcher
-from libs.saga.definition import SagaCommand
-from libs.saga.step_invoker import CommandContext
-from services.order.coordination.naive_checkout import QUEUE_SIZE_FACTOR, NaiveCheckoutRunner
-from services.order.domain import NAIVE, Address, Order, OrderStatus, PricedLine
-from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, OrderCommand, OrderWriteResult
+from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.runtime.batching import Batcher
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.step_invoker import CommandContext
+from order.coordination.naive_checkout import QUEUE_SIZE_FACTOR, NaiveCheckoutRunner
+from order.domain import NAIVE, Address, Order, OrderStatus, PricedLine
+from order.handlers import CloseUnconfirmedOrder, ConfirmOrder, OrderCommand, OrderWriteResult
+from shop.money import Money
 from tests.fakes.manual_clock import ManualClock
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)

@@ -2,10 +2,10 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from libs.telemetry import metrics, names
-from services.order.adapters.order_metrics import record_order_metrics
-from services.order.domain import OrderCancelled, OrderConfirmed, OrderPlaced, evolve, place
-from services.order.ports import OrderStreamAppend
+from dockyard.telemetry import metrics, names
+from order.adapters.order_metrics import record_order_metrics
+from order.domain import OrderCancelled, OrderConfirmed, OrderPlaced, evolve, place
+from order.ports import OrderStreamAppend
 from tests.unit.order.test_domain import NOON, PRICES, confirmed_order, pending_order, place_command
 
 TCC_LABELS = {"coordination": "tcc"}

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry
-from services.order.domain import CancelRequested, Order, OrderConfirmed, evolve
+from order.adapters.order_subscriptions import OrderSubscriptionRegistry
+from order.domain import CancelRequested, Order, OrderConfirmed, evolve
 from tests.unit.order.test_domain import NOON, pending_order
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

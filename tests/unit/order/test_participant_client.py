@@ -8,23 +8,18 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from dockyard_contracts.payment.v1 import payment_pb2
-from dockyard_contracts.shipping.v1 import shipping_pb2
-from libs.edge.grpc_multiplexer import StreamLostError
-from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from libs.kernel.money import Money
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.resilience.call_policy import COMMAND_HEDGE_DELAY_SECONDS, CallPolicy
-from libs.resilience.deadline import Deadline
-from libs.saga.definition import SagaCommand
-from libs.saga.remote_participant import RemoteParticipant
-from libs.saga.step_invoker import CommandContext
-from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.domain import Address, OrderLine
-from services.order.saga import (
+from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.grpc.multiplexer import StreamLostError
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.resilience.call_policy import COMMAND_HEDGE_DELAY_SECONDS, CallPolicy
+from dockyard.resilience.deadline import Deadline
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.remote_participant import RemoteParticipant
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.v1 import participant_pb2
+from order.adapters.participant_contracts import CONTRACTS
+from order.domain import Address, OrderLine
+from order.saga import (
     CANCELLATION,
     SAGAS,
     BookShipment,
@@ -33,6 +28,11 @@ from services.order.saga import (
     CheckoutSagaInput,
     DeductStock,
 )
+from shop.inventory.v1 import inventory_pb2
+from shop.kernel.v1 import kernel_pb2
+from shop.money import Money
+from shop.payment.v1 import payment_pb2
+from shop.shipping.v1 import shipping_pb2
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import run_until_idle
 from tests.tracing import in_trace

@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from libs.saga.log_entries import AnyLogEntry
-from libs.saga.state_machine import RunStepInstruction, UndoStepInstruction, fold, next_actions
-from services.order.saga import INPUT_TYPES, SAGAS
+from dockyard.saga.log_entries import AnyLogEntry
+from dockyard.saga.state_machine import RunStepInstruction, UndoStepInstruction, fold, next_actions
+from order.saga import INPUT_TYPES, SAGAS
 
 RECORDED_LOGS = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
 

@@ -5,9 +5,8 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.money import Money
-from libs.saga.log import LogRecord, SagaInstance, StoredSaga
-from libs.saga.log_entries import (
+from dockyard.saga.log import LogRecord, SagaInstance, StoredSaga
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     Ended,
     FaultKind,
@@ -19,8 +18,8 @@ from libs.saga.log_entries import (
     StepRejected,
     UndoDecided,
 )
-from services.order.choreography import ChoreographyStage
-from services.order.domain import (
+from order.choreography import ChoreographyStage
+from order.domain import (
     CHOREOGRAPHED,
     NAIVE,
     ORCHESTRATED,
@@ -36,15 +35,16 @@ from services.order.domain import (
     PricedLine,
     fold,
 )
-from services.order.read_ports import HoldInterval, OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
-from services.order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationSagaInput, to_checkout_input
-from services.order.timeline import (
+from order.read_ports import HoldInterval, OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
+from order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationSagaInput, to_checkout_input
+from order.timeline import (
     ChoreographyLogEntry,
     ChoreographyState,
     LocalTimelineData,
     TimestampedOrderEvent,
     build_timeline,
 )
+from shop.money import Money
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATER = NOON + timedelta(seconds=20)

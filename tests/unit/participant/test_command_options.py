@@ -4,12 +4,12 @@ import math
 
 import pytest
 
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.kernel.errors import InvalidRequestError
-from libs.participant.barrier import ExecutionMode
-from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.grpc_command_execution import check_context, parse_options
-from libs.resilience.deadline import Deadline
+from dockyard.errors import InvalidRequestError
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from dockyard.participant.grpc_command_execution import check_context, parse_options
+from dockyard.resilience.deadline import Deadline
+from dockyard.v1 import participant_pb2
 
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,

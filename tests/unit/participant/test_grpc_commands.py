@@ -4,20 +4,20 @@ from typing import Any
 
 import pytest
 
-from dockyard_contracts.inventory.v1 import inventory_pb2
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.kernel.errors import (
+from dockyard.errors import (
     IdempotencyKeyReusedError,
     InDoubtError,
     LockTimeoutError,
     RejectedError,
     UnavailableError,
 )
-from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_command_execution import execute_batch
-from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import Priority, RequestContext, current_request, use_request_context
-from libs.telemetry.tracing import save_context
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.grpc_command_execution import execute_batch
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import Priority, RequestContext, current_request, use_request_context
+from dockyard.telemetry.tracing import save_context
+from dockyard.v1 import participant_pb2
+from shop.inventory.v1 import inventory_pb2
 
 UNAVAILABLE, IN_DOUBT = "FAULT_KIND_UNAVAILABLE", "FAULT_KIND_IN_DOUBT"
 # By step name: the error that the command raises, and the result that the coordinator receives.

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from dockyard_contracts.coordination.v1 import coordination_pb2
-from libs.kernel.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
-from libs.participant.coordinator_client import parse_outcome
-from libs.participant.hold_resolver import ExpiredHoldResolver
-from libs.participant.transaction_outcome import TransactionOutcome
+from dockyard.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from dockyard.participant.coordinator_client import parse_outcome
+from dockyard.participant.hold_resolver import ExpiredHoldResolver
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.v1 import coordination_pb2
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

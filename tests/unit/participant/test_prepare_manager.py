@@ -8,9 +8,9 @@ from typing import Any, cast
 
 import pytest
 
-from libs.kernel.errors import LockTimeoutError
-from libs.participant.prepare_manager import TwoPhasePrepareManager
-from libs.participant.prepared_transactions import PreparedTransactionStore
+from dockyard.errors import LockTimeoutError
+from dockyard.participant.prepare_manager import TwoPhasePrepareManager
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
 
 
 class GatedFakeTwoPhaseDatabase:

@@ -3,9 +3,8 @@ from datetime import UTC, datetime
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import InvalidRequestError, RejectedError
-from libs.kernel.money import Money
-from services.payment.domain import (
+from dockyard.errors import InvalidRequestError, RejectedError
+from payment.domain import (
     TRANSITIONS,
     AlreadyVoidedVerdict,
     ChargeApproval,
@@ -22,6 +21,7 @@ from services.payment.domain import (
     transition,
     validate_payment,
 )
+from shop.money import Money
 
 PAYMENT = Payment(
     derive_payment_id("ord_1", "charge"),

@@ -7,9 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.money import Money
-from services.payment.domain import (
+from dockyard.errors import InvalidRequestError
+from payment.domain import (
     ChargeApproval,
     ChargeDecline,
     LedgerEntry,
@@ -21,6 +20,7 @@ from services.payment.domain import (
     reverse,
     validate_payment,
 )
+from shop.money import Money
 
 CHARGING = Payment(
     payment_id="pay_1",

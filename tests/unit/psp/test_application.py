@@ -5,9 +5,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from libs.kernel.errors import OverloadedError
-from libs.runtime.batching import Batcher
-from services.psp.domain import (
+from dockyard.errors import OverloadedError
+from dockyard.runtime.batching import Batcher
+from psp.domain import (
     FAILING_ATTEMPTS,
     CaptureOrVoidRequest,
     Charge,
@@ -16,8 +16,8 @@ from services.psp.domain import (
     RefundRequest,
     VoidByKeyRequest,
 )
-from services.psp.entrypoints import http
-from services.psp.entrypoints.http import DatabaseWriteBatchers, SimulatedProvider
+from psp.entrypoints import http
+from psp.entrypoints.http import DatabaseWriteBatchers, SimulatedProvider
 from tests.fakes.manual_clock import ManualClock
 
 

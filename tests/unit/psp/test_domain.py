@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import IdempotencyKeyReusedError, InvalidRequestError, NotFoundError, RejectedError
-from services.psp.domain import (
+from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, NotFoundError, RejectedError
+from psp.domain import (
     DECLINES,
     FAILING_ATTEMPTS,
     CaptureOrVoidRequest,

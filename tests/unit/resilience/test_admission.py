@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import OverloadedError
-from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, OVERLOAD_WINDOW_SECONDS, AdmissionController
-from libs.resilience.backpressure import Backpressure
-from libs.resilience.concurrency_limit import EXPIRY_FACTOR, LATENCY_TOLERANCE, LIMIT_MIN, SAMPLES_MIN
+from dockyard.errors import OverloadedError
+from dockyard.resilience.admission import OVERLOAD_QUEUE_SHARE, OVERLOAD_WINDOW_SECONDS, AdmissionController
+from dockyard.resilience.backpressure import Backpressure
+from dockyard.resilience.concurrency_limit import EXPIRY_FACTOR, LATENCY_TOLERANCE, LIMIT_MIN, SAMPLES_MIN
 from tests.fakes.client_task_group import ClientTaskGroup
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -8,11 +8,11 @@ import pytest
 import pytest_asyncio
 from fastapi import APIRouter, Depends, Header
 
-from libs.edge.http_app import create_app
-from libs.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
-from libs.resilience.admission_http import add_admission_control, priority, rate_limit
-from libs.resilience.rate_limiter import LocalRateLimiter
-from libs.runtime.request_context import Priority, current_request
+from dockyard.http.app import create_app
+from dockyard.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
+from dockyard.resilience.admission_http import add_admission_control, priority, rate_limit
+from dockyard.resilience.rate_limiter import LocalRateLimiter
+from dockyard.runtime.request_context import Priority, current_request
 from tests.fakes.manual_clock import ManualClock
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from libs.kernel.errors import OverloadedError
-from libs.resilience.backpressure import Backpressure
+from dockyard.errors import OverloadedError
+from dockyard.resilience.backpressure import Backpressure
 
 LIMITS = {"checkouts": 0.1, "outbox": 30.0}
 

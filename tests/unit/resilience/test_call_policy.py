@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
-from libs.resilience.bulkhead import Bulkhead
-from libs.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
-from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from libs.resilience.hedge import SAMPLES_MIN
-from libs.runtime.request_context import ClientDisconnectFlag, Priority, RequestContext, use_request_context
+from dockyard.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
+from dockyard.resilience.bulkhead import Bulkhead
+from dockyard.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from dockyard.resilience.hedge import SAMPLES_MIN
+from dockyard.runtime.request_context import ClientDisconnectFlag, Priority, RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

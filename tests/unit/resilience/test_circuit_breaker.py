@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     InDoubtError,
     NotFoundError,
@@ -10,8 +10,8 @@ from libs.kernel.errors import (
     RejectedError,
     UnavailableError,
 )
-from libs.resilience.circuit_breaker import CONCLUSIVE_TIMEOUT_SECONDS, BreakerConfig, CircuitBreaker
-from libs.telemetry import metrics, names
+from dockyard.resilience.circuit_breaker import CONCLUSIVE_TIMEOUT_SECONDS, BreakerConfig, CircuitBreaker
+from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 
 OPEN_SECONDS = 30.0

@@ -2,7 +2,7 @@
 
 import math
 
-from libs.resilience.concurrency_limit import LIMIT_MIN, PROBE_SECONDS_MAX, SAMPLES_MIN, AdaptiveConcurrencyLimit
+from dockyard.resilience.concurrency_limit import LIMIT_MIN, PROBE_SECONDS_MAX, SAMPLES_MIN, AdaptiveConcurrencyLimit
 from tests.fakes.manual_clock import ManualClock
 
 NO_LOAD_SECONDS, BATCH_SECONDS = 0.02, 0.3

@@ -1,4 +1,4 @@
-from libs.resilience.deadline import Deadline
+from dockyard.resilience.deadline import Deadline
 
 
 def test_remaining_time_counts_down() -> None:

@@ -3,7 +3,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
@@ -11,8 +11,8 @@ from libs.kernel.errors import (
     RejectedError,
     UnavailableError,
 )
-from libs.resilience.retry import call_with_retries
-from libs.resilience.retry_budget import RetryBudget
+from dockyard.resilience.retry import call_with_retries
+from dockyard.resilience.retry_budget import RetryBudget
 from tests.fakes.manual_clock import ManualClock
 
 

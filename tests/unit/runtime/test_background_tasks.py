@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.errors import UnavailableError
-from libs.runtime import lag_registry
-from libs.runtime.background_tasks import SupervisedTask, assign_task_names
-from libs.runtime.clock import SystemClock
-from libs.runtime.restart_policy import RestartPolicy
-from libs.runtime.retry_loop import retry_forever
-from libs.telemetry import metrics, names
+from dockyard.errors import UnavailableError
+from dockyard.runtime import lag_registry
+from dockyard.runtime.background_tasks import SupervisedTask, assign_task_names
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.runtime.retry_loop import retry_forever
+from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from libs.kernel.errors import (
+from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
@@ -19,8 +19,8 @@ from libs.kernel.errors import (
     RejectedError,
     UnavailableError,
 )
-from libs.runtime.batching import Batcher, BatchResultPendingError
-from libs.runtime.request_context import ClientDisconnectFlag, RequestContext, use_request_context
+from dockyard.runtime.batching import Batcher, BatchResultPendingError
+from dockyard.runtime.request_context import ClientDisconnectFlag, RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
 from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -2,8 +2,7 @@
 
 import pytest
 
-from libs.kernel.field_constraints import FIELD_CONSTRAINTS
-from libs.runtime.envelope_encryption import (
+from dockyard.runtime.envelope_encryption import (
     DATA_KEY_LIFETIME_SECONDS,
     DecryptionError,
     EnvelopeDecryptor,
@@ -11,6 +10,7 @@ from libs.runtime.envelope_encryption import (
     generate_key_pair,
     is_encrypted,
 )
+from dockyard.validation import FIELD_CONSTRAINTS
 from tests.fakes.manual_clock import ManualClock
 
 PRIVATE, PUBLIC = generate_key_pair()

@@ -2,8 +2,8 @@
 
 import pytest
 
-from dockyard.local.process_specs import inherited_environ
-from libs.runtime.outbound_proxy import proxy_for
+from dockyard.runtime.outbound_proxy import proxy_for
+from dockyard_cli.local.process_specs import inherited_environ
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """Tests that a component's reported lag keeps growing until the component reports again."""
 
-from libs.runtime import lag_registry
-from libs.telemetry import metrics, names
+from dockyard.runtime import lag_registry
+from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 
 

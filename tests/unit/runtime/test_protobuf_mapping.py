@@ -6,10 +6,10 @@ from enum import StrEnum
 
 import pytest
 
-from dockyard_contracts.kernel.v1 import kernel_pb2
-from dockyard_contracts.order.v1 import order_pb2
-from libs.kernel.money import Money
-from libs.runtime.protobuf_mapping import to_message
+from dockyard.grpc.protobuf_mapping import to_message
+from shop.kernel.v1 import kernel_pb2
+from shop.money import Money
+from shop.order.v1 import order_pb2
 
 NOON = datetime(2026, 1, 31, 12, 30, tzinfo=UTC)
 

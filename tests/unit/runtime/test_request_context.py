@@ -4,9 +4,9 @@ import math
 
 import pytest
 
-from libs.kernel.errors import UnavailableError
-from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import (
+from dockyard.errors import UnavailableError
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import (
     BACKGROUND_CONTEXT,
     ClientDisconnectFlag,
     Priority,

@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import AsyncGenerator
 
-from libs.kernel.errors import UnavailableError
-from libs.runtime.purge import PurgeTask
-from libs.telemetry import metrics, names
+from dockyard.db.purge import PurgeTask
+from dockyard.errors import UnavailableError
+from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
+from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
 
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 

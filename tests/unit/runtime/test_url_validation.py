@@ -3,8 +3,8 @@
 import pytest
 from pydantic import ValidationError
 
-from libs.runtime.settings import DatabaseSettings
-from libs.runtime.url_validation import is_parseable_url
+from dockyard.runtime.settings import DatabaseSettings
+from dockyard.runtime.url_validation import is_parseable_url
 
 
 @pytest.mark.parametrize(

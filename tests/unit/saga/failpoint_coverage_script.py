@@ -9,12 +9,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from libs.kernel.errors import InDoubtError
-from libs.runtime import failpoints
-from libs.saga.definition import Saga, SagaCommand
-from libs.saga.executor import SagaExecutor, saga_failpoints
-from libs.saga.log import SagaInstance
-from libs.saga.step_invoker import CommandContext
+from dockyard.errors import InDoubtError
+from dockyard.runtime import failpoints
+from dockyard.saga.definition import Saga, SagaCommand
+from dockyard.saga.executor import SagaExecutor, saga_failpoints
+from dockyard.saga.log import SagaInstance
+from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.lease_store import single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog

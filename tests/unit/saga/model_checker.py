@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from libs.saga import state_machine
-from libs.saga.definition import Saga, StepKind
-from libs.saga.log_entries import (
+from dockyard.saga import state_machine
+from dockyard.saga.definition import Saga, StepKind
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     FaultKind,
@@ -33,7 +33,7 @@ from libs.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.state_machine import (
+from dockyard.saga.state_machine import (
     ExecutorInstruction,
     RunStepInstruction,
     SagaPhase,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from libs.saga.definition import CommandFactory, RetryPolicy, SagaCommand, Step, StepKind
+from dockyard.saga.definition import CommandFactory, RetryPolicy, SagaCommand, Step, StepKind
 
 
 def command(name: str) -> CommandFactory:

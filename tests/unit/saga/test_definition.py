@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from libs.saga.definition import (
+from dockyard.saga.definition import (
     ATTEMPTS_MAX,
     NOTHING_TO_UNDO,
     InvalidSagaDefinitionError,

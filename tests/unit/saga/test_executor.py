@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from libs.cluster.membership import ClusterMembership
-from libs.kernel.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import RetryPolicy, Saga, SagaCommand, Step
-from libs.saga.executor import FLUSH_INTERVAL_SECONDS, REJOIN_DELAY_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
-from libs.saga.log import ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, StoredSaga
-from libs.saga.log_entries import AnyLogEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
-from libs.saga.state_machine import SagaState
-from libs.saga.step_invoker import CommandContext
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
+from dockyard.saga.definition import RetryPolicy, Saga, SagaCommand, Step
+from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, REJOIN_DELAY_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
+from dockyard.saga.log import ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, StoredSaga
+from dockyard.saga.log_entries import AnyLogEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
+from dockyard.saga.state_machine import SagaState
+from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore, single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog

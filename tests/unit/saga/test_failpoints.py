@@ -4,9 +4,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from libs.runtime.failpoints import declared_names
-from libs.saga.definition import NOTHING_TO_UNDO, Saga, Step
-from libs.saga.executor import SagaExecutor, saga_failpoints
+from dockyard.runtime.failpoints import declared_names
+from dockyard.saga.definition import NOTHING_TO_UNDO, Saga, Step
+from dockyard.saga.executor import SagaExecutor, saga_failpoints
 from tests.fakes.lease_store import single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog

@@ -11,12 +11,12 @@ from typing import Any, NoReturn
 
 import pytest
 
-from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import Saga, SagaCommand
-from libs.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
-from libs.saga.local_step_commit import LocalStepCommit
-from libs.saga.log import ENDED, PARKED, LogAppendRequest
-from libs.saga.step_invoker import CommandContext
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.saga.definition import Saga, SagaCommand
+from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
+from dockyard.saga.local_step_commit import LocalStepCommit
+from dockyard.saga.log import ENDED, PARKED, LogAppendRequest
+from dockyard.saga.step_invoker import CommandContext
 from tests.simulation.fake_participant import DeliverCommandCallback, advance_time, run_until_idle
 from tests.unit.saga.step_builders import pivot, retriable, step
 from tests.unit.saga.test_executor import ExecutorHarness, running_executor

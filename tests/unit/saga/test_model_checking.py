@@ -15,10 +15,10 @@ from itertools import product
 import pytest
 from msgspec.structs import replace
 
-from libs.saga import state_machine
-from libs.saga.definition import Saga, StepKind
-from libs.saga.log_entries import AnyLogEntry, PivotDecided, Resumed, Skipped, TakenOver
-from libs.saga.state_machine import ExecutorInstruction, SagaPhase, SagaState, WriteLogInstruction
+from dockyard.saga import state_machine
+from dockyard.saga.definition import Saga, StepKind
+from dockyard.saga.log_entries import AnyLogEntry, PivotDecided, Resumed, Skipped, TakenOver
+from dockyard.saga.state_machine import ExecutorInstruction, SagaPhase, SagaState, WriteLogInstruction
 from tests.unit.saga.model_checker import (
     DONE,
     REJECTED,

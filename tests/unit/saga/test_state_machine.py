@@ -4,8 +4,8 @@ from typing import get_args
 
 import pytest
 
-from libs.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, Step
-from libs.saga.log_entries import (
+from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, Step
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     BaseLogEntry,
     CancelRequested,
@@ -25,7 +25,7 @@ from libs.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.state_machine import (
+from dockyard.saga.state_machine import (
     TRANSITIONS,
     RunStepInstruction,
     SagaPhase,

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from libs.cluster.membership import ClusterMembership
-from libs.runtime.process_liveness import current_process_name
-from libs.saga.definition import Saga, SagaCommand
-from libs.saga.executor import ORPHAN_GRACE_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
-from libs.saga.log import SagaInstance
-from libs.saga.log_entries import Ended, TakenOver
-from libs.saga.step_invoker import CommandContext
-from libs.telemetry import metrics
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.runtime.process_liveness import current_process_name
+from dockyard.saga.definition import Saga, SagaCommand
+from dockyard.saga.executor import ORPHAN_GRACE_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
+from dockyard.saga.log import SagaInstance
+from dockyard.saga.log_entries import Ended, TakenOver
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.telemetry import metrics
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog

@@ -5,10 +5,10 @@ from typing import get_args
 
 import pytest
 
-from libs.saga import timeline
-from libs.saga.definition import Saga
-from libs.saga.log import LogRecord
-from libs.saga.log_entries import (
+from dockyard.saga import timeline
+from dockyard.saga.definition import Saga
+from dockyard.saga.log import LogRecord
+from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode
 
-from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import SagaCommand
-from libs.saga.step_invoker import CommandContext
-from libs.telemetry import names
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.telemetry import names
 from tests.fakes.lease_store import LEASE_TTL_SECONDS
 from tests.simulation.fake_participant import DeliverCommandCallback, SimulatedNetwork, advance_time
 from tests.unit.saga.test_executor import ExecutorHarness, running_executor

@@ -4,9 +4,9 @@ from datetime import date
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import InvalidRequestError, RejectedError
-from libs.participant.barrier import Operation
-from services.shipping.domain import (
+from dockyard.errors import InvalidRequestError, RejectedError
+from dockyard.participant.barrier import Operation
+from shipping.domain import (
     Address,
     CapacityKey,
     CarrierCapacitySlot,

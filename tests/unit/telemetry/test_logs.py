@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from libs.telemetry.logs import configure_logging, get_logger
+from dockyard.telemetry.logs import configure_logging, get_logger
 from tests.tracing import in_trace
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
@@ -37,13 +37,13 @@ def logs() -> Iterator[CapturedLogs]:
 
 
 def test_log_line_has_timestamp_level_service_logger_and_message(logs: CapturedLogs) -> None:
-    get_logger("services.order.handlers").info("order %s placed", "ord_1")
+    get_logger("order.handlers").info("order %s placed", "ord_1")
     line = logs.one()
     assert line.pop("ts").endswith("+00:00")
     assert line == {
         "level": "INFO",
         "service": "order",
-        "logger": "services.order.handlers",
+        "logger": "order.handlers",
         "message": "order ord_1 placed",
     }
 

@@ -1,4 +1,4 @@
-from libs.telemetry import metrics, names
+from dockyard.telemetry import metrics, names
 
 
 def _name_constants() -> dict[str, str]:

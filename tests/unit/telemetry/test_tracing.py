@@ -8,11 +8,11 @@ from opentelemetry import baggage, trace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode
 
-from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from libs.resilience.retry import call_with_retries
-from libs.runtime.batching import Batcher
-from libs.telemetry import names
-from libs.telemetry.tracing import (
+from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.resilience.retry import call_with_retries
+from dockyard.runtime.batching import Batcher
+from dockyard.telemetry import names
+from dockyard.telemetry.tracing import (
     UNTRACED,
     child_span,
     current_ids,

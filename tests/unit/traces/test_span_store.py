@@ -4,7 +4,7 @@ from pathlib import Path
 
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard.traces.store import SpanStore
+from dockyard_cli.traces.store import SpanStore
 
 
 def encode_request(name: str) -> bytes:

@@ -5,10 +5,10 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from dockyard.traces.spans import Span
-from dockyard.traces.trace_tree import TraceTree, build_tree
-from dockyard.traces.waterfall import BAR, SPAN_CELLS_MAX, WaterfallChart
-from libs.telemetry import names
+from dockyard.telemetry import names
+from dockyard_cli.traces.spans import Span
+from dockyard_cli.traces.trace_tree import TraceTree, build_tree
+from dockyard_cli.traces.waterfall import BAR, SPAN_CELLS_MAX, WaterfallChart
 
 TRACE = "a" * 32
 MS = 1_000_000

@@ -2,12 +2,12 @@
 
 from alembic import op
 
-from libs.cluster.postgres_lease_store import LEASES_DDL
-from libs.eventsourcing.projection_updater import PROJECTIONS_DDL
-from libs.eventsourcing.store import EVENTS_DDL
-from libs.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from libs.participant.postgres_barrier import BARRIER_DDL
-from libs.saga.postgres_log import SAGA_DDL
+from dockyard.cluster.postgres_lease_store import LEASES_DDL
+from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
+from dockyard.eventsourcing.store import EVENTS_DDL
+from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from dockyard.participant.postgres_barrier import BARRIER_DDL
+from dockyard.saga.postgres_log import SAGA_DDL
 
 revision = "v1"
 down_revision = None

@@ -2,8 +2,8 @@
 
 from alembic import op
 
-from libs.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from libs.participant.postgres_barrier import BARRIER_DDL
+from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from dockyard.participant.postgres_barrier import BARRIER_DDL
 
 revision = "v1"
 down_revision = None

@@ -1,20 +1,20 @@
 """Application layer of the loyalty service: the use cases shared by the REST and gRPC APIs."""
 
-from libs.kernel.field_constraints import validate_field
-from libs.kernel.money import Money
-from libs.participant.audit_trail import AuditTrail
-from libs.participant.barrier import Operation
-from libs.participant.command_dispatcher import CommandDispatcher
-from libs.participant.command_options import CommandOptions
-from libs.participant.commands import ParticipantCommand
-from services.loyalty.handlers import (
+from dockyard.participant.audit_trail import AuditTrail
+from dockyard.participant.barrier import Operation
+from dockyard.participant.command_dispatcher import CommandDispatcher
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.commands import ParticipantCommand
+from dockyard.validation import validate_field
+from loyalty.handlers import (
     AwardPoints,
     LoyaltyAction,
     LoyaltyResult,
     build_award_command,
     build_completion_command,
 )
-from services.loyalty.ports import Queries
+from loyalty.ports import Queries
+from shop.money import Money
 
 
 class LoyaltyApplicationService:

@@ -6,9 +6,9 @@ from enum import StrEnum
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import RejectedError
-from libs.kernel.money import Money
-from libs.participant.barrier import ExecutionMode, Operation
+from dockyard.errors import RejectedError
+from dockyard.participant.barrier import ExecutionMode, Operation
+from shop.money import Money
 
 # An order earns one point per 100 minor units of its total, such as one point per euro.
 MINOR_UNITS_PER_POINT = 100

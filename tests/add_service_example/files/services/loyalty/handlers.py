@@ -5,13 +5,13 @@ from dataclasses import dataclass
 
 import msgspec
 
-from libs.kernel.errors import DockyardError, LockTimeoutError, RejectedError
-from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
-from libs.participant.stored_results import StoredResult, rejection_result
-from services.loyalty.domain import Award, AwardStatus, confirm_or_undo, create_award
-from services.loyalty.ports import UnitOfWork
+from dockyard.errors import DockyardError, LockTimeoutError, RejectedError
+from dockyard.participant.barrier import BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
+from dockyard.participant.stored_results import StoredResult, rejection_result
+from loyalty.domain import Award, AwardStatus, confirm_or_undo, create_award
+from loyalty.ports import UnitOfWork
+from shop.money import Money
 
 AWARD_POINTS = "award-points"
 

@@ -3,19 +3,19 @@
 from functools import partial
 from pathlib import Path
 
-from dockyard_contracts.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc
-from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
-from libs.participant.service_assembly import ParticipantDefinition, ParticipantResources
-from libs.participant.stored_results import StoredResult
-from services.loyalty.adapters.queries import HOLDS, LoyaltyQueries
-from services.loyalty.adapters.unit_of_work import LoyaltyUnitOfWork
-from services.loyalty.application import LoyaltyApplicationService
-from services.loyalty.choreography import RULES
-from services.loyalty.config import LoyaltySettings
-from services.loyalty.entrypoints.events import COMMAND_BUILDERS
-from services.loyalty.entrypoints.grpc import LoyaltyServicer
-from services.loyalty.entrypoints.http import create_router
-from services.loyalty.handlers import LoyaltyResult, build_completion_command, build_prepared_result, handle_batch
+from dockyard.participant.idempotent_batch_handler import IdempotentBatchHandler
+from dockyard.participant.service_assembly import ParticipantDefinition, ParticipantResources
+from dockyard.participant.stored_results import StoredResult
+from loyalty.adapters.queries import HOLDS, LoyaltyQueries
+from loyalty.adapters.unit_of_work import LoyaltyUnitOfWork
+from loyalty.application import LoyaltyApplicationService
+from loyalty.choreography import RULES
+from loyalty.config import LoyaltySettings
+from loyalty.entrypoints.events import COMMAND_BUILDERS
+from loyalty.entrypoints.grpc import LoyaltyServicer
+from loyalty.entrypoints.http import create_router
+from loyalty.handlers import LoyaltyResult, build_completion_command, build_prepared_result, handle_batch
+from shop.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 

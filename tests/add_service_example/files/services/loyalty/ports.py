@@ -6,8 +6,8 @@ Each port has one PostgreSQL adapter. The ports separate the business rules from
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
-from libs.participant.audit_trail import AuditTrail
-from services.loyalty.domain import Award
+from dockyard.participant.audit_trail import AuditTrail
+from loyalty.domain import Award
 
 
 class AwardRepository(Protocol):

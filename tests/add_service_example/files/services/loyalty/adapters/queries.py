@@ -4,12 +4,12 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from libs.participant.audit_trail import AuditTrailLabels
-from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared_transactions import PreparedTransactionStore
-from libs.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
-from libs.runtime.database import Database
-from services.loyalty.handlers import AWARD_POINTS
+from dockyard.db.database import Database
+from dockyard.participant.audit_trail import AuditTrailLabels
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.prepared_transactions import PreparedTransactionStore
+from dockyard.participant.queries import AuditTrailAndHoldQueries, HoldLookupSql
+from loyalty.handlers import AWARD_POINTS
 
 TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
     AWARD_POINTS: AuditTrailLabels(

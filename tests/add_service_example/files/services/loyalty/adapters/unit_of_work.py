@@ -4,11 +4,11 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.participant.barrier import IdempotencyBarrier
-from libs.participant.unit_of_work import PostgresUnitOfWork
-from libs.runtime.batch_sql import RowLockingQuery, integer_arrays, text_arrays
-from libs.runtime.database_connection import Connection
-from services.loyalty.domain import Award, AwardStatus
+from dockyard.db.batch_sql import RowLockingQuery, integer_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.participant.barrier import IdempotencyBarrier
+from dockyard.participant.unit_of_work import PostgresUnitOfWork
+from loyalty.domain import Award, AwardStatus
 
 # Locks the rows in key order, to prevent deadlocks.
 LOCK_AWARDS = RowLockingQuery(

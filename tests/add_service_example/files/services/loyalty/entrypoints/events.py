@@ -1,11 +1,11 @@
 """Mapping from checkout events to loyalty commands in the choreographed checkout."""
 
-from libs.choreography.event_handler import CommandBuilders
-from libs.choreography.event_mapping import RuleMatch
-from libs.kernel.money import Money
-from libs.participant.barrier import Operation
-from libs.participant.commands import ParticipantCommand
-from services.loyalty.handlers import AwardPoints, LoyaltyAction, build_award_command, build_completion_command
+from dockyard.choreography.event_handler import CommandBuilders
+from dockyard.choreography.event_mapping import RuleMatch
+from dockyard.participant.barrier import Operation
+from dockyard.participant.commands import ParticipantCommand
+from loyalty.handlers import AwardPoints, LoyaltyAction, build_award_command, build_completion_command
+from shop.money import Money
 
 
 def _award_points(rule_match: RuleMatch) -> ParticipantCommand[LoyaltyAction]:

@@ -5,17 +5,17 @@ from typing import Any
 
 import grpc
 
-from dockyard_contracts.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc
-from dockyard_contracts.participant.v1 import participant_pb2
-from libs.kernel.errors import InvalidRequestError
-from libs.kernel.money import Money
-from libs.participant.audit_trail_responses import trail_to_proto
-from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_command_execution import execute_batch
-from libs.participant.grpc_command_stream import CommandStreamHandler
-from libs.runtime.clock import Clock
-from services.loyalty.application import LoyaltyApplicationService
-from services.loyalty.handlers import AWARD_POINTS
+from dockyard.errors import InvalidRequestError
+from dockyard.participant.audit_trail_responses import trail_to_proto
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.grpc_command_execution import execute_batch
+from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.runtime.clock import Clock
+from dockyard.v1 import participant_pb2
+from loyalty.application import LoyaltyApplicationService
+from loyalty.handlers import AWARD_POINTS
+from shop.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc
+from shop.money import Money
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

@@ -4,9 +4,9 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from libs.edge.json_bodies import ResponseBody, StrictJsonRoute, field_constraints
-from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
-from services.loyalty.application import LoyaltyApplicationService
+from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from loyalty.application import LoyaltyApplicationService
 
 
 class BalanceOut(ResponseBody):

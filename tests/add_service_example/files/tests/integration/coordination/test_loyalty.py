@@ -2,8 +2,8 @@
 
 import pytest
 
-from dockyard.local.polling import wait_until
-from libs.runtime.clock import SystemClock
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.polling import wait_until
 from tests.e2e.platform_client import fresh_key
 from tests.integration.coordination.harness import SAFE_COORDINATIONS, CoordinationHarness, expect
 

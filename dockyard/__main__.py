@@ -1,5 +1,0 @@
-"""Entry point for `python -m dockyard`."""
-
-from dockyard.cli import main
-
-main()

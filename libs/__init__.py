@@ -1,1 +1,0 @@
-"""Shared libraries for building the services: sagas, messaging, resilience, telemetry and more."""

@@ -1,0 +1,1 @@
+"""Dockyard: sagas, event sourcing and resilience patterns for FastAPI and SQLAlchemy services."""

@@ -1,0 +1,20 @@
+"""The entry point of a service process: `python -m dockyard PACKAGE [migrate]`."""
+
+import sys
+from importlib import import_module
+from importlib.util import find_spec
+
+from dockyard.service import serve
+
+
+def main() -> int:
+    """Run or migrate the service that the module `PACKAGE.main` declares, and return the exit code."""
+    package = sys.argv[1] if len(sys.argv) > 1 else ""
+    if not package.isidentifier() or find_spec(package) is None or find_spec(f"{package}.main") is None:
+        sys.stderr.write("usage: python -m dockyard PACKAGE [migrate], where PACKAGE has a module named main\n")
+        return 2
+    return serve.main(import_module(f"{package}.main").PROCESS, sys.argv[2:])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

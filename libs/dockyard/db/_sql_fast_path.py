@@ -1,0 +1,94 @@
+"""Fast execution of fixed SQL statements, directly on the asyncpg connection under SQLAlchemy.
+
+A fixed statement is a module-level `text()` constant. It is compiled once per process and prepared once per connection,
+which costs about half as much CPU as SQLAlchemy's execution layer (ADR 34). Use this module through
+`dockyard.db.connection`.
+"""
+
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import asyncpg
+from sqlalchemy import JSON, TextClause
+from sqlalchemy.engine import make_url
+
+Values = Mapping[str, Any]
+
+COMPILED_STATEMENTS_MAX = 2_000
+DIALECT = make_url("postgresql+asyncpg://").get_dialect()()
+
+# Fixed statements find their rows by index, so one generic plan serves all values. The plan may be made while a table
+# is small and must stay good when it has grown, so scans of whole tables and indexes are ruled out.
+PLANNER_SETTINGS = {
+    "plan_cache_mode": "force_generic_plan",
+    "enable_seqscan": "off",
+    "enable_hashjoin": "off",
+    "enable_mergejoin": "off",
+    "max_parallel_workers_per_gather": "0",
+    "random_page_cost": "1.1",
+    "jit": "off",
+}
+# Both last until the end of the transaction. NULL restores the server's value.
+TUNE_PLANNER = "SELECT " + ", ".join(f"set_config('{name}', '{to}', true)" for name, to in PLANNER_SETTINGS.items())
+RESTORE_PLANNER = "SELECT " + ", ".join(f"set_config('{name}', NULL, true)" for name in PLANNER_SETTINGS)
+
+
+class Row(asyncpg.Record):  # type: ignore[misc]  # asyncpg has no type hints
+    """A database row whose columns can be read by index, by key or as attributes."""
+
+    def __getattr__(self, name: str) -> Any:
+        try:
+            return self[name]
+        except KeyError:
+            raise AttributeError(name) from None
+
+
+class Rows(list[Any]):
+    """The list of rows that a SQL statement returned."""
+
+    def one(self) -> Any:
+        """Return the only row of a query result. Raises `ValueError` unless there is exactly one."""
+        (row,) = self
+        return row
+
+    def one_or_none(self) -> Any:
+        """Return the only row of a query result, or None if the result is empty."""
+        return self.one() if self else None
+
+    def column(self) -> list[Any]:
+        """Return the first column of a query result as a list."""
+        return [row[0] for row in self]
+
+
+class _CompiledStatement(NamedTuple):
+    sql: str
+    parameter_names: tuple[str, ...]
+    defaults: Values
+
+
+async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> Rows:
+    """Run a SQL statement on an asyncpg connection and return its rows."""
+    return Rows(await driver.fetch(*_bind(statement, values), record_class=Row))
+
+
+async def count(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> int:
+    """Run an INSERT, UPDATE or DELETE and return how many rows it changed."""
+    status = await driver.execute(*_bind(statement, values))
+    return int(status.split()[-1])
+
+
+def _bind(statement: TextClause, values: Values) -> list[Any]:
+    sql, names, defaults = _compile(statement)
+    return [sql, *(values[name] if name in values else defaults[name] for name in names)]
+
+
+@lru_cache(maxsize=COMPILED_STATEMENTS_MAX)
+def _compile(statement: TextClause) -> _CompiledStatement:
+    compiled = statement.compile(dialect=DIALECT)
+    binds = compiled.binds
+    needs_processing = any(bind.expanding or isinstance(bind.type, JSON) for bind in binds.values())
+    if needs_processing or type(statement) is not TextClause:
+        raise TypeError("only text() with plain parameters can run as a fixed statement; use `connection.session`")
+    defaults = {name: bind.value for name, bind in binds.items() if not bind.required}
+    return _CompiledStatement(str(compiled), tuple(compiled.positiontup or ()), defaults)

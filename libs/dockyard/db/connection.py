@@ -1,0 +1,197 @@
+"""A wrapper of one pooled database connection that runs both ORM queries and prepared SQL in a transaction."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from types import MappingProxyType
+from typing import Any, NoReturn
+
+import asyncpg
+from sqlalchemy import TextClause, event, exc
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
+
+from dockyard.db import _sql_fast_path as fixed
+from dockyard.db._sql_fast_path import Row, Rows, Values
+from dockyard.db.errors import DATABASE_ERRORS, is_connection_lost, is_pool_stale
+from dockyard.errors import InDoubtError
+from dockyard.telemetry import metrics
+
+__all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
+
+NO_VALUES: Values = MappingProxyType({})
+# How often a listening connection checks that the server is still reachable.
+LISTEN_PING_INTERVAL_SECONDS = 30.0
+
+
+class Connection:
+    """A pooled database connection, valid for one `Database.transaction` or `Database.read` block.
+
+    Application code uses `session`, an ordinary `AsyncSession`. `execute`, `scalar` and `count` run fixed statements:
+    module-level `text()` constants that find their rows by index. In a transaction both see each other's writes and
+    commit together.
+    """
+
+    def __init__(
+        self, pooled: AsyncConnection, driver: "asyncpg.Connection[Any]", on_stale: Callable[[], None]
+    ) -> None:
+        self._pooled = pooled
+        self._driver = driver
+        self._on_stale = on_stale
+        self._transaction: AsyncTransaction | None = None
+        self._session: AsyncSession | None = None
+        self._is_planner_tuned = False
+        self._has_failed = False
+        self._prepare_as = ""
+
+    @property
+    def session(self) -> AsyncSession:
+        """The SQLAlchemy ORM session that works inside the connection's open database transaction.
+
+        It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes,
+        and `session.rollback()` aborts the whole transaction; use `session.begin_nested()` to undo part of it.
+        """
+        if self._transaction is None:
+            raise RuntimeError("a session needs a transaction: use `Database.transaction`")
+        if self._session is None:
+            self._session = AsyncSession(self._pooled, expire_on_commit=False, join_transaction_mode="rollback_only")
+            event.listen(self._pooled.sync_connection, "before_cursor_execute", self._restore_planner)
+            event.listen(self._pooled.sync_connection, "rollback_savepoint", self._note_planner_restored)
+        return self._session
+
+    async def execute(self, statement: TextClause, values: Values = NO_VALUES) -> Rows:
+        """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
+        await self._before_fixed_statement()
+        with self._using_driver():
+            return await fixed.fetch(self._driver, statement, values)
+
+    async def scalar(self, statement: TextClause, values: Values = NO_VALUES) -> Any:
+        """Run a SQL `text()` constant and return the first value of its first row, or None if there are no rows."""
+        rows = await self.execute(statement, values)
+        return rows[0][0] if rows else None
+
+    async def count(self, statement: TextClause, values: Values = NO_VALUES) -> int:
+        """Run an INSERT, UPDATE or DELETE (a `text()` constant) and return how many rows it changed."""
+        await self._before_fixed_statement()
+        with self._using_driver():
+            return await fixed.count(self._driver, statement, values)
+
+    async def run(self, command: str) -> None:
+        """Run SQL that takes no parameters and is not worth preparing, such as DDL."""
+        await self._before_fixed_statement()
+        with self._using_driver():
+            await self._driver.execute(command)
+
+    @asynccontextmanager
+    async def savepoint(self) -> AsyncIterator[None]:
+        """Run the block in a SQL savepoint, so that an exception rolls back only the block's own work."""
+        async with self.session.begin_nested():
+            await self.session.connection()  # The session would otherwise send SAVEPOINT only with its first query.
+            yield
+
+    def prepare_as(self, gid: str) -> None:
+        """Make the open transaction end with a two-phase PREPARE TRANSACTION under the id `gid`, instead of COMMIT."""
+        self._prepare_as = gid
+
+    async def listen(self, channel: str, on_payload: Callable[[str], None]) -> NoReturn:
+        """Call `on_payload` for each PostgreSQL NOTIFY on the channel, until the connection is lost.
+
+        Raises:
+            ConnectionResetError: When the connection closes.
+        """
+        closed = asyncio.Event()
+        self._driver.add_termination_listener(lambda _: closed.set())
+        with self._using_driver():
+            await self._driver.add_listener(channel, lambda _driver, _pid, _channel, payload: on_payload(payload))
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(LISTEN_PING_INTERVAL_SECONDS):
+                        await closed.wait()
+                await self._driver.execute("SELECT")
+
+    async def begin(self) -> None:
+        """Begin a database transaction on the pooled connection. Called by `Database.transaction`."""
+        self._transaction = await self._pooled.begin()
+
+    async def commit(self) -> None:
+        """Commit the database transaction, or prepare it for two-phase commit if `prepare_as` was called.
+
+        Raises:
+            InDoubtError: If the connection was lost after the commit may have been sent.
+        """
+        assert self._transaction is not None
+        if self._session is not None or self._has_failed:
+            await self._flush()
+            # After a swallowed error, PostgreSQL silently turns COMMIT into a rollback. This query fails instead.
+            with self._using_driver():
+                await self._driver.execute("SELECT")
+        try:
+            with self._using_driver():
+                if self._prepare_as:
+                    # SQLAlchemy expects an open transaction, so it gets an empty one to commit.
+                    await self._driver.execute(f"PREPARE TRANSACTION {quote_literal(self._prepare_as)}; BEGIN")
+                await self._transaction.commit()
+        except DATABASE_ERRORS as error:
+            if is_connection_lost(error):
+                raise InDoubtError("the connection to the database was lost during a commit") from error
+            raise
+        metrics.DATABASE_COMMITS.inc()
+
+    async def abort(self, error: BaseException) -> None:
+        """Roll back the transaction after `error`, suppressing database errors from the rollback itself.
+
+        If the task was cancelled, the connection is closed instead, so that the task does not wait for the server.
+        """
+        if not isinstance(error, Exception):
+            self._driver.terminate()
+        if not self._driver.is_closed():
+            with suppress(*DATABASE_ERRORS), self._using_driver():
+                await self._pooled.rollback()
+        if self._driver.is_closed():
+            await self._pooled.invalidate()
+
+    @contextmanager
+    def _using_driver(self) -> Iterator[None]:
+        """Wrap a call to the database driver, and close the connection if a failure leaves it unusable."""
+        try:
+            try:
+                yield
+            except (asyncpg.InterfaceError, exc.InterfaceError, RuntimeError) as error:
+                # asyncpg and uvloop raise these when the socket has closed under them.
+                raise ConnectionResetError(str(error)) from error
+        except (*DATABASE_ERRORS, asyncio.CancelledError) as error:
+            self._has_failed = True
+            if is_pool_stale(error):
+                self._on_stale()
+            if is_connection_lost(error) or isinstance(error, asyncio.CancelledError):
+                self._driver.terminate()
+            raise
+
+    async def _flush(self) -> None:
+        if self._pooled.closed or (self._transaction is not None and not self._transaction.is_active):
+            raise RuntimeError("this transaction has ended or was rolled back")
+        if self._session is not None:
+            await self._session.flush()
+
+    async def _before_fixed_statement(self) -> None:
+        await self._flush()
+        metrics.DATABASE_STATEMENTS.inc()
+        if self._transaction is not None and not self._is_planner_tuned:
+            # As the first statement that SQLAlchemy sees, this also makes it send BEGIN.
+            with self._using_driver():
+                await self._pooled.exec_driver_sql(fixed.TUNE_PLANNER)
+            self._is_planner_tuned = True
+
+    def _restore_planner(self, connection: Any, *_: object) -> None:
+        """Restore the server's default query planner settings before the ORM session runs a statement."""
+        if self._is_planner_tuned:
+            self._is_planner_tuned = False
+            connection.exec_driver_sql(fixed.RESTORE_PLANNER)
+
+    def _note_planner_restored(self, *_: object) -> None:
+        """Record that rolling back to a savepoint has restored the default query planner settings."""
+        self._is_planner_tuned = False
+
+
+def quote_literal(text: str) -> str:
+    """Quote a string as a SQL literal, for commands that do not accept bind parameters."""
+    return "'" + text.replace("'", "''") + "'"

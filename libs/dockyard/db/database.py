@@ -1,0 +1,245 @@
+"""Access to a service's PostgreSQL database: the connection pool, transactions and timeouts.
+
+See docs/postgresql.md.
+"""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any
+
+import asyncpg
+from sqlalchemy import TextClause, event, text
+from sqlalchemy.engine import ExceptionContext
+from sqlalchemy.exc import DisconnectionError
+from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.pool import ConnectionPoolEntry
+
+from dockyard.db import postgres
+from dockyard.db.connection import Connection, Rows, Values, quote_literal
+from dockyard.db.errors import DATABASE_ERRORS, is_connection_lost, is_pool_stale, translate_errors
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import current_request
+from dockyard.telemetry import metrics
+
+STATEMENT_TIMEOUT_MS = 10_000
+LOCK_TIMEOUT_MS = 5_000
+# For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
+SHORT_LOCK_TIMEOUT_MS = 100
+SHORT_LOCK_POOL_SIZE = 4
+# Releases a frozen process's locks before its lease expires and before other transactions time out on them.
+IDLE_IN_TRANSACTION_TIMEOUT_MS = 3_000
+# The client's own limit, for a server or network that has stopped responding.
+RESPONSE_TIMEOUT_SECONDS = STATEMENT_TIMEOUT_MS / 1000 + 2
+POOL_TIMEOUT_SECONDS = 5.0
+# A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
+IDLE_SECONDS_MAX = 30.0
+# Bounds how long a plan that was made for a small table is reused.
+PREPARED_STATEMENT_TTL_SECONDS = 30
+
+# What the libraries depend on, whatever the server's defaults are. They are sent with SET because PgBouncer rejects or
+# drops start-up parameters.
+SESSION_SETTINGS = {
+    "default_transaction_isolation": "read committed",
+    "standard_conforming_strings": "on",
+    "statement_timeout": str(STATEMENT_TIMEOUT_MS),
+    "idle_in_transaction_session_timeout": str(IDLE_IN_TRANSACTION_TIMEOUT_MS),
+    "idle_session_timeout": "0",
+}
+# An acknowledged commit must survive a crash. Every other value guarantees that, and is kept.
+ENSURE_SYNCHRONOUS_COMMIT = (
+    "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
+)
+IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
+
+_monotonic = SystemClock().monotonic
+
+
+class Database:
+    """A bounded pool of connections to one writable PostgreSQL server.
+
+    When one connection breaks or finds the server read-only, every pooled connection is replaced, so the pool follows
+    a failover.
+
+    Attributes:
+        name: The database's name.
+        engine: The `AsyncEngine`, for work that needs none of the libraries, such as a report.
+    """
+
+    def __init__(self, url: str, pool_size: int, application_name: str, settings: Mapping[str, str]) -> None:
+        self.name = postgres.database_name(url)
+        self._url = url
+        self._application_name = application_name
+        self._settings = settings
+        self._stale_before = 0.0
+        self.engine = create_async_engine(
+            "postgresql+asyncpg://",
+            async_creator=self._connect,
+            isolation_level="READ COMMITTED",
+            pool_size=pool_size,
+            max_overflow=0,
+            pool_timeout=POOL_TIMEOUT_SECONDS,
+            pool_use_lifo=True,
+            hide_parameters=True,
+        )
+        event.listen(self.engine.sync_engine, "checkout", self._on_checkout)
+        event.listen(self.engine.sync_engine, "checkin", self._on_checkin)
+        event.listen(self.engine.sync_engine, "handle_error", self._on_error)
+
+    @classmethod
+    def open(
+        cls,
+        url: str,
+        pool_size: int,
+        application_name: str,
+        *,
+        lock_timeout_ms: int = LOCK_TIMEOUT_MS,
+        pool: str = "ordinary",
+        first_schema: str = "",
+    ) -> "Database":
+        """Create a database connection pool that connects on first use.
+
+        Args:
+            url: A libpq URL.
+            pool_size: Maximum number of connections.
+            application_name: Shown in `pg_stat_activity`.
+            lock_timeout_ms: How long a statement waits for a lock before it raises `LockTimeoutError`.
+            pool: The pool's label in metrics.
+            first_schema: A schema to search before `public`.
+        """
+        settings = {**SESSION_SETTINGS, "lock_timeout": str(lock_timeout_ms)}
+        if first_schema:
+            settings["search_path"] = f"{first_schema}, public"
+        database = cls(url, pool_size, application_name, settings)
+        metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
+        metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
+        return database
+
+    @classmethod
+    def open_short_lock_pool(cls, url: str, application_name: str) -> "Database":
+        """Create a small, separate database connection pool with a short lock timeout.
+
+        Its connections wait only briefly for locks, so one is soon free for work that releases locks.
+        """
+        return cls.open(
+            url, SHORT_LOCK_POOL_SIZE, application_name, lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS, pool="short_lock"
+        )
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[Connection]:
+        """Run the block in one database transaction: commit when it ends, roll back if it raises.
+
+        Raises:
+            UnavailableError: If nothing was committed. Retry.
+            InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
+        """
+        async with self.read() as connection:
+            await connection.begin()
+            yield connection
+            await connection.commit()
+
+    @asynccontextmanager
+    async def read(self) -> AsyncIterator[Connection]:
+        """Yield a pooled database connection in autocommit mode, without opening a transaction.
+
+        Raises:
+            UnavailableError: If the database is unavailable or the current request has expired.
+        """
+        with translate_errors(self.name):
+            async with self.engine.connect() as pooled:
+                driver = (await pooled.get_raw_connection()).driver_connection
+                connection = Connection(pooled, driver, self._mark_stale)
+                try:
+                    current_request().raise_if_expired()
+                    yield connection
+                except BaseException as error:
+                    await connection.abort(error)
+                    raise
+
+    async def execute_write(self, statement: TextClause, values: Values) -> Rows:
+        """Run one SQL statement (a `text()` constant) in its own transaction and return its rows.
+
+        Raises:
+            UnavailableError: If nothing was committed. Retry.
+            InDoubtError: If the connection was lost during the statement. Retry with the same idempotency key.
+        """
+        async with self.read() as connection:
+            try:
+                rows = await connection.execute(statement, values)
+            except DATABASE_ERRORS as error:
+                if is_connection_lost(error):
+                    raise InDoubtError(f"the connection to database {self.name} was lost during a write") from error
+                raise
+        metrics.DATABASE_COMMITS.inc()
+        return rows
+
+    async def ping(self) -> None:
+        """Check that the database is reachable and accepts writes, and raise `UnavailableError` if not.
+
+        If the server is read-only, the pooled connections are also marked for replacement.
+        """
+        async with self.read() as connection:
+            if await connection.scalar(IS_READ_ONLY):
+                self._mark_stale()
+                raise UnavailableError(f"database {self.name} is read-only")
+
+    async def check_server(self) -> None:
+        """Check at start-up that the PostgreSQL server is usable, and raise `StartupError` if not."""
+        await postgres.check_server(self._url)
+
+    async def close(self) -> None:
+        """Close the idle connections of the database pool."""
+        await self.engine.dispose()
+
+    async def _connect(self) -> "asyncpg.Connection[Any]":
+        try:
+            return await self._open_connection()
+        except OSError as error:
+            # This message reaches API clients, so it leaves out the server's address.
+            raise UnavailableError(f"database {self.name} cannot be reached") from error
+        except postgres.CONNECT_ERRORS as error:
+            raise UnavailableError(
+                f"cannot connect to database {self.name} ({postgres.describe_connect_error(error)})"
+            ) from error
+
+    async def _open_connection(self) -> "asyncpg.Connection[Any]":
+        driver = await postgres.connect(
+            self._url,
+            target_session_attrs="read-write",
+            command_timeout=RESPONSE_TIMEOUT_SECONDS,
+            max_cached_statement_lifetime=PREPARED_STATEMENT_TTL_SECONDS,
+            server_settings={"application_name": self._application_name},
+        )
+        settings = ", ".join(
+            f"set_config('{name}', {quote_literal(value)}, false)" for name, value in self._settings.items()
+        )
+        try:
+            await driver.execute(f"SELECT {settings}; {ENSURE_SYNCHRONOUS_COMMIT}")
+        except BaseException:
+            driver.terminate()
+            raise
+        return driver
+
+    def _on_checkout(self, _dbapi: object, entry: ConnectionPoolEntry, _proxy: object) -> None:
+        """Make the pool replace a connection that is closed, stale, long idle, or left in a transaction."""
+        driver: Any = entry.driver_connection
+        now = _monotonic()
+        is_old = entry.info.setdefault("opened_at", now) < self._stale_before
+        is_idle = now - entry.info.get("returned_at", now) > IDLE_SECONDS_MAX
+        if is_old or is_idle or driver.is_closed() or driver.is_in_transaction():
+            driver.terminate()
+            raise DisconnectionError
+
+    def _on_checkin(self, _dbapi: object, entry: ConnectionPoolEntry) -> None:
+        entry.info["returned_at"] = _monotonic()
+
+    def _on_error(self, context: ExceptionContext) -> None:
+        if is_pool_stale(context.sqlalchemy_exception or context.original_exception):
+            self._mark_stale()
+
+    def _mark_stale(self) -> None:
+        self._stale_before = _monotonic()
+
+    def _connections_in_use(self) -> int:
+        pool: Any = self.engine.pool
+        return int(pool.checkedout())

@@ -1,0 +1,79 @@
+"""Translation of asyncpg and SQLAlchemy errors into Dockyard's retryable errors."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from asyncpg import InternalClientError, InvalidCachedStatementError, PostgresError
+from sqlalchemy import exc
+
+from dockyard.errors import DockyardError, LockTimeoutError, OverloadedError, UnavailableError
+
+DATABASE_ERRORS = (PostgresError, InternalClientError, exc.DBAPIError, OSError)
+
+# SQLSTATE codes and classes, from appendix A of the PostgreSQL manual.
+LOCK_TIMEOUT, DEADLOCK, READ_ONLY = "55P03", "40P01", "25006"
+# Serialization failure, deadlock, statement timeout.
+RETRY_STATES = ("40001", DEADLOCK, "57014")
+# Connection failure, server shutdown, transaction timeouts.
+CONNECTION_LOST_STATES = ("08", "57P", "25P03", "25P04")
+# Out of memory, disk space or connections.
+EXHAUSTED_STATES = ("53",)
+
+
+@contextmanager
+def translate_errors(name: str) -> Iterator[None]:
+    """Convert transient database errors in the block to `UnavailableError` or one of its subclasses.
+
+    Other errors pass through unchanged. `name` is the database's name, for the message.
+    """
+    try:
+        yield
+    except exc.TimeoutError as error:
+        raise OverloadedError(f"all connections to database {name} are busy", retry_after_seconds=1.0) from error
+    except DATABASE_ERRORS as error:
+        if translated := _translate(name, error):
+            raise translated from error
+        raise
+
+
+def _translate(name: str, error: BaseException) -> DockyardError | None:
+    state, cause = sqlstate(error), _driver_error(error)
+    if isinstance(cause, TimeoutError):
+        return UnavailableError(f"database {name} does not respond")
+    if is_connection_lost(error):
+        return UnavailableError(f"the connection to database {name} was lost")
+    if isinstance(cause, InvalidCachedStatementError):
+        return UnavailableError(f"database {name} was migrated during the transaction", code="database-busy")
+    if state == LOCK_TIMEOUT:
+        return LockTimeoutError(f"a lock in database {name} was not granted in time")
+    if state.startswith(RETRY_STATES):
+        return UnavailableError(f"database {name} aborted the transaction ({state})", code="database-busy")
+    if state.startswith((READ_ONLY, *EXHAUSTED_STATES)):
+        return UnavailableError(f"database {name} cannot complete the transaction: {cause.args[0]}")
+    return None
+
+
+def is_connection_lost(error: BaseException) -> bool:
+    """Return True if the error means that the database connection broke or timed out.
+
+    A commit that fails this way is in doubt.
+    """
+    if isinstance(error, exc.DBAPIError) and error.connection_invalidated:
+        return True
+    return isinstance(_driver_error(error), OSError | InternalClientError) or sqlstate(error).startswith(
+        CONNECTION_LOST_STATES
+    )
+
+
+def is_pool_stale(error: BaseException) -> bool:
+    """Return whether a database error suggests a failover or network fault, which affects all pooled connections."""
+    return is_connection_lost(error) or sqlstate(error) == READ_ONLY
+
+
+def sqlstate(error: BaseException | None) -> str:
+    """Return the PostgreSQL error code (SQLSTATE), or "" if the error did not come from the server."""
+    return getattr(error and _driver_error(error), "sqlstate", None) or ""
+
+
+def _driver_error(error: BaseException) -> BaseException:
+    return error.driver_exception if isinstance(error, exc.DBAPIError) else error

@@ -1,0 +1,110 @@
+"""Best-effort notifications between the replicas of a service, over PostgreSQL LISTEN/NOTIFY.
+
+A notification is only a hint and may be lost; the receiver reads the actual state from the database. NOTIFY holds a
+global lock during its commit, so notifications are sent in separate transactions, with many tokens in each.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable
+
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.database import Database
+from dockyard.errors import UnavailableError
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.telemetry.logs import get_logger
+
+NOTIFY = text("SELECT pg_notify(:channel, words) FROM unnest(:messages) AS message (words)").bindparams(
+    *text_arrays("messages")
+)
+# PostgreSQL's payloads are shorter than 8,000 bytes.
+PAYLOAD_LENGTH_MAX = 7_000
+# Older tokens beyond this number are dropped, because a late hint is useless.
+PENDING_TOKENS_MAX = 10_000
+RECONNECT_DELAY_SECONDS = 1.0
+
+log = get_logger(__name__)
+
+
+class PgNotifyChannel:
+    """A best-effort broadcast of short tokens, such as ids, to the other replicas of a service.
+
+    Args:
+        database: A pool of at least two connections, because one is always listening.
+        channel: The name of the PostgreSQL channel.
+        on_tokens: Called with the tokens that another replica sent.
+        clock: Used for the sender id and the reconnect delay.
+    """
+
+    def __init__(
+        self, database: Database, channel: str, on_tokens: Callable[[Collection[str]], None], clock: Clock
+    ) -> None:
+        self._database = database
+        self._channel = channel
+        self._on_tokens = on_tokens
+        self._clock = clock
+        # Each payload starts with this id, so that a replica can ignore its own notifications.
+        self._sender_id = IdGenerator(clock).new("by")
+        self._pending_tokens: dict[str, None] = {}
+        self._wakeup = asyncio.Event()
+
+    def notify(self, tokens: Iterable[str]) -> None:
+        """Queue short strings, such as ids, for a best-effort broadcast to the other replicas via PostgreSQL NOTIFY.
+
+        The strings must not contain whitespace.
+        """
+        self._pending_tokens.update(dict.fromkeys(tokens))
+        if self._pending_tokens:
+            self._wakeup.set()
+
+    async def run(self) -> None:
+        """Send queued PostgreSQL notifications and listen for those of other replicas, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._listen_forever())
+            group.create_task(self._send_forever())
+
+    async def _listen_forever(self) -> None:
+        while True:
+            try:
+                async with self._database.read() as connection:
+                    await connection.listen(self._channel, self._on_payload)
+            except UnavailableError as error:
+                log.info(
+                    "notification channel: LISTEN failed; reconnecting",
+                    extra={"channel": self._channel, "error": error.message},
+                )
+            await self._clock.sleep(RECONNECT_DELAY_SECONDS)
+
+    def _on_payload(self, payload: str) -> None:
+        sender_id, *tokens = payload.split()
+        if sender_id != self._sender_id:
+            self._on_tokens(tokens)
+
+    async def _send_forever(self) -> None:
+        while True:
+            await self._wakeup.wait()
+            self._wakeup.clear()
+            payloads, self._pending_tokens = (
+                pack_payloads(self._sender_id, list(self._pending_tokens)[-PENDING_TOKENS_MAX:]),
+                {},
+            )
+            try:
+                async with self._database.read() as connection:
+                    await connection.execute(NOTIFY, {"channel": self._channel, "messages": payloads})
+            except UnavailableError as error:
+                log.info(
+                    "notification channel: NOTIFY failed; tokens dropped",
+                    extra={"channel": self._channel, "error": error.message},
+                )
+
+
+def pack_payloads(sender_id: str, tokens: Iterable[str]) -> list[str]:
+    """Pack tokens into space-separated NOTIFY payloads of limited size, each starting with the sender's id."""
+    payloads: list[str] = []
+    for token in tokens:
+        if payloads and len(payloads[-1]) + len(token) < PAYLOAD_LENGTH_MAX:
+            payloads[-1] += f" {token}"
+        else:
+            payloads.append(f"{sender_id} {token}")
+    return payloads

@@ -1,0 +1,101 @@
+"""PostgreSQL connections through asyncpg, from the libpq URLs that `psql` and hosting providers use."""
+
+from functools import partial
+from typing import Any
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
+
+import asyncpg
+
+from dockyard.errors import StartupError
+
+CONNECT_TIMEOUT_SECONDS = 5.0
+
+# asyncpg would send these libpq options to the server, which rejects them. None of them affects security. The pool
+# closes idle connections, which does the job of TCP keepalives.
+IGNORED_OPTIONS = frozenset(
+    {
+        "fallback_application_name",
+        "keepalives",
+        "keepalives_count",
+        "keepalives_idle",
+        "keepalives_interval",
+        "load_balance_hosts",
+        "sslcompression",
+        "sslsni",
+        "tcp_user_timeout",
+    }
+)
+# asyncpg does not implement these, so a URL can prefer them but not require them.
+UNSUPPORTED_PROTECTIONS = ("channel_binding", "gssencmode")
+
+# The errors that `connect` raises. An invalid URL is a ValueError.
+CONNECT_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
+
+
+async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
+    """Open one PostgreSQL connection from a libpq URL.
+
+    Args:
+        url: A `postgresql://` or `postgres://` URL. It may list several hosts.
+        **arguments: Passed on to `asyncpg.connect`.
+
+    Raises:
+        Exception: One of `CONNECT_ERRORS`.
+    """
+    query = parse_qsl(urlsplit(url).query)
+    options = {name: value for name, value in query if name not in IGNORED_OPTIONS}
+    for name in UNSUPPORTED_PROTECTIONS:
+        if options.pop(name, "") == "require":
+            raise ValueError(f"the driver does not support {name}=require; use sslmode=verify-full instead")
+    timeout = float(options.pop("connect_timeout", 0))
+    dsn = f"{url.partition('?')[0]}?{urlencode(options, quote_via=quote)}"
+    return await asyncpg.connect(dsn, timeout=timeout if timeout > 0 else CONNECT_TIMEOUT_SECONDS, **arguments)
+
+
+def describe_connect_error(error: BaseException) -> str:
+    """Return a one-line explanation of why a PostgreSQL connection attempt failed."""
+    if isinstance(error, asyncpg.TargetServerAttributeNotMatched):
+        return "the server is read-only"
+    return " ".join(str(error).split()) or type(error).__name__
+
+
+def database_name(url: str) -> str:
+    """Return the database name in a PostgreSQL URL."""
+    return unquote(urlsplit(url).path[1:])
+
+
+async def check_server(url: str) -> None:
+    """Check that the URL leads to a writable PostgreSQL server that gives each client its own session.
+
+    Raises:
+        StartupError: If the server is unreachable, read-only, or behind a pooler in transaction mode.
+    """
+    try:
+        has_own_session = await _has_own_session(url)
+    except CONNECT_ERRORS as error:
+        raise StartupError(
+            f"cannot connect to database {database_name(url)} ({describe_connect_error(error)});"
+            " check the database URL and that the server is running"
+        ) from error
+    if not has_own_session:
+        raise StartupError(
+            f"database {database_name(url)} is behind a connection pooler in transaction mode, which does not keep"
+            " session settings or LISTEN; set pool_mode = session, or connect directly"
+        )
+
+
+async def _has_own_session(url: str) -> bool:
+    open_connection = partial(connect, url, target_session_attrs="read-write", statement_cache_size=0)
+    backend = "SELECT pg_backend_pid()"
+    first = await open_connection()
+    try:
+        second = await open_connection()
+        try:
+            before = await first.fetchval(backend)
+            # A pooler now lends that session to the second client, or gives the first client another one.
+            async with second.transaction():
+                return bool(await second.fetchval(backend) != before == await first.fetchval(backend))
+        finally:
+            await second.close()
+    finally:
+        await first.close()

@@ -1,0 +1,84 @@
+"""Global event positions, and the watermark up to which the event store can be read without missing an event.
+
+An event gets its position when it is inserted, not when it commits. A reader that only tracked the highest position
+it had seen would permanently skip the events of a slower transaction. Readers therefore stop at a watermark, called
+the *settled* position, at or below which no new event can appear (ADR 3):
+
+1.  Before a statement inserts events, a trigger takes a shared advisory lock whose key is the sequence's last value.
+    The transaction's events all get higher positions. The lock is released after the transaction has committed or
+    rolled back. A prepared transaction keeps it.
+2.  A reader fetches the sequence's last value, and then the smallest locked key. The watermark is the smaller one.
+3.  The reader selects events up to the watermark, in a snapshot taken afterwards.
+
+No event is skipped. A position at or below the watermark was allocated before the reader's first query, so its writer
+already held a lock with a lower key. That lock was released by the second query, or the watermark would be lower. The
+writer had therefore finished, and the later snapshot sees its committed events.
+
+Only transactions that write events can hold back the watermark. Other long transactions do not delay readers.
+"""
+
+from sqlalchemy import text
+
+from dockyard.errors import InvalidRequestError
+
+# The position before the first event.
+START_POSITION = 0
+# An advisory lock key is a 16-bit tag followed by a 48-bit position. The tag prevents clashes with other locks.
+ADVISORY_LOCK_TAG = 0x4456
+POSITION_MAX = 2**48 - 1
+
+# The last position allocated by any transaction, committed or not.
+LAST_POSITION_SQL = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
+SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
+
+POSITIONS_DDL = (
+    "CREATE UNIQUE INDEX events_by_sequence ON events (sequence)",
+    f"""
+    CREATE FUNCTION lock_event_watermark() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN
+        PERFORM pg_advisory_xact_lock_shared(({ADVISORY_LOCK_TAG}::bigint << 48) + {LAST_POSITION_SQL});
+        RETURN NULL;
+    END
+    $$
+    """,
+    """
+    CREATE TRIGGER events_lock_watermark BEFORE INSERT ON events
+       FOR EACH STATEMENT EXECUTE FUNCTION lock_event_watermark()
+    """,
+    # VOLATILE gives each of the two statements its own snapshot, so the locks are read after the sequence.
+    f"""
+    CREATE FUNCTION settled_events(OUT settled bigint, OUT newest bigint) LANGUAGE plpgsql VOLATILE AS $$
+    BEGIN
+        newest := {LAST_POSITION_SQL};
+        SELECT least(newest, min(((classid::bigint & 65535) << 32) + objid::bigint)) INTO settled
+          FROM pg_locks
+         WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = {ADVISORY_LOCK_TAG} AND granted
+           AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
+    END
+    $$
+    """,  # noqa: S608  (constants)
+)
+
+# Selects the watermark and the last allocated position. Read the events in a later statement, because this statement's
+# snapshot may be too old to include all events up to the watermark.
+SELECT_WATERMARK = text("SELECT settled, newest FROM settled_events()")
+
+
+def parse_position(value: str) -> int:
+    """Parse an event store position sent by a client, treating an empty string as the start.
+
+    Raises:
+        InvalidRequestError: If the value is not a decimal number or is too long.
+    """
+    if not value:
+        return START_POSITION
+    if not (value.isascii() and value.isdecimal() and len(value) <= len(str(POSITION_MAX))):
+        raise invalid_position_error(value)
+    return int(value)
+
+
+def invalid_position_error(value: object) -> InvalidRequestError:
+    """Build the error for an event store position that is malformed or was never issued."""
+    return InvalidRequestError(
+        f"{str(value)[:40]!r} is not a valid position; use one from an earlier response", code="position-invalid"
+    )

@@ -1,0 +1,244 @@
+"""Transactional updates of a CQRS read model and its event position, setting aside streams whose events fail.
+
+The read model and its position in the event store are committed together. An event that cannot be applied blocks only
+its own stream, which is quarantined. Quarantined streams are retried with exponential backoff, and whenever a replica
+starts, because a new version may contain a fix. See docs/patterns.md.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
+
+from sqlalchemy import Double, bindparam, text
+
+from dockyard.db.batch_sql import RowLockingQuery, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.db.errors import DATABASE_ERRORS, sqlstate
+from dockyard.errors import DockyardError
+from dockyard.eventsourcing.position import LAST_POSITION_SQL
+from dockyard.eventsourcing.store import EventPage, PostgresEventStore, RecordedEvent
+from dockyard.telemetry.logs import get_logger
+
+PROJECTIONS_DDL = (
+    """
+    CREATE TABLE projections (
+        name text COLLATE "C" PRIMARY KEY,
+        sequence bigint NOT NULL
+    ) WITH (fillfactor = 50)
+    """,
+    """
+    CREATE TABLE quarantined_streams (
+        projection text COLLATE "C" NOT NULL,
+        stream_id text COLLATE "C" NOT NULL,
+        reason text COLLATE "C" NOT NULL,
+        attempts int NOT NULL DEFAULT 1,
+        since timestamptz NOT NULL DEFAULT now(),
+        retry_at timestamptz NOT NULL,
+        PRIMARY KEY (projection, stream_id)
+    )
+    """,
+)
+
+# One transaction applies at most this many events.
+BATCH_SIZE_MAX = 500
+# Upper limit of a quarantined stream's retry delay, which starts at one second and doubles.
+RETRY_DELAY_SECONDS_MAX = 3600.0
+# Maximum number of quarantined streams retried in one transaction.
+RETRY_BATCH_SIZE_MAX = 20
+REASON_LENGTH_MAX = 500
+# The SQLSTATE classes for data exceptions and constraint violations. Only these can be caused by a single event.
+BAD_DATA_SQLSTATES = ("22", "23")
+
+log = get_logger(__name__)
+
+INSERT_CHECKPOINT = text("INSERT INTO projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING")
+# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
+# `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
+STATE_SQL = """
+    SELECT name, sequence, count, seconds, is_due
+      FROM projections CROSS JOIN LATERAL (
+            SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
+                   coalesce(min(retry_at) <= now(), false) AS is_due
+              FROM quarantined_streams WHERE projection = projections.name) AS quarantine
+     WHERE name = ANY(:names)
+"""
+LOCK_STATE = RowLockingQuery(
+    STATE_SQL,
+    text_arrays("names"),
+    of="projections",
+)
+SELECT_STATE = text(f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state").bindparams(  # noqa: S608
+    *text_arrays("names")
+)
+ADVANCE_CHECKPOINT = text("UPDATE projections SET sequence = :sequence WHERE name = :name")
+
+SELECT_QUARANTINED = text(
+    "SELECT stream_id FROM quarantined_streams WHERE projection = :name AND stream_id = ANY(:stream_ids)"
+).bindparams(*text_arrays("stream_ids"))
+QUARANTINE_STREAM = text(
+    """
+    INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)
+    VALUES (:name, :stream_id, :reason, now() + interval '1 second')
+    ON CONFLICT (projection, stream_id) DO UPDATE
+       SET reason = excluded.reason, attempts = quarantined_streams.attempts + 1,
+           retry_at = now() + make_interval(secs => least(2.0 ^ least(quarantined_streams.attempts, 30), :seconds_max))
+    """
+).bindparams(bindparam("seconds_max", RETRY_DELAY_SECONDS_MAX, type_=Double))
+SELECT_DUE = text(
+    """
+    SELECT stream_id FROM quarantined_streams WHERE projection = :name AND retry_at <= now()
+     ORDER BY retry_at LIMIT :limit
+    """
+)
+MARK_ALL_DUE = text("UPDATE quarantined_streams SET retry_at = now() WHERE projection = :name")
+RELEASE_STREAM = text("DELETE FROM quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
+
+# Applies events to the read model in order. It must be idempotent, ignoring events that are already applied, and may
+# raise any exception for an event that it cannot apply.
+ProjectionHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class QuarantineStats:
+    """Statistics on the event streams that a projection has quarantined because it could not apply them.
+
+    Attributes:
+        count: Number of quarantined streams.
+        oldest_age_seconds: Time since the earliest of them was quarantined.
+        is_due: True if at least one stream is due for a retry.
+    """
+
+    count: int = 0
+    oldest_age_seconds: float = 0.0
+    is_due: bool = False
+
+
+class ProjectionUpdater:
+    """An updater that applies batches of stored events to one read model and saves the position it has reached.
+
+    A failure delays one event stream or the whole read model, but no event is ever skipped.
+    """
+
+    def __init__(self, database: Database, name: str, apply: ProjectionHandler) -> None:
+        self._database = database
+        self._name = name
+        self._apply = apply
+        self._is_first_run = True
+
+    async def load_state(self) -> tuple[EventPage, QuarantineStats]:
+        """Return the read model's event position and statistics on its failed streams, without applying events.
+
+        The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
+        """
+        async with self._database.read() as connection:
+            ((newest, _, position, *quarantine),) = await connection.execute(SELECT_STATE, {"names": [self._name]})
+        return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
+
+    async def advance(self) -> tuple[EventPage, QuarantineStats]:
+        """Apply the next batch of events to the read model, then retry the event streams that failed earlier, if due.
+
+        An error caused by one event sets its stream aside (quarantine) for a later retry. All other errors propagate.
+        """
+        try:
+            page, quarantine = await self._advance(self._apply)
+        except DockyardError:
+            raise
+        except Exception as error:
+            if not _is_poison_event_error(error):
+                raise
+            log.info("projection batch failed; applying each stream separately", extra={"projection": self._name})
+            page, quarantine = await self._advance(self._apply_per_stream)
+        self._is_first_run = False
+        if quarantine.is_due:
+            await self._retry_quarantined()
+        return page, quarantine
+
+    async def advance_within(self, connection: Connection) -> EventPage:
+        """Apply the next batch of events to the read model inside the caller's transaction.
+
+        The transaction must be allowed to wait for locks. Quarantined streams are not retried.
+        """
+        page, _ = await self._advance_in(connection, self._apply_per_stream)
+        return page
+
+    async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
+        async with self._database.transaction() as connection:
+            return await self._advance_in(connection, apply)
+
+    async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
+        position, quarantine = await self._lock_checkpoint(connection)
+        page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
+        quarantined = (
+            await self._find_quarantined(connection, {event.stream_id for event in page.events})
+            if quarantine.count
+            else ()
+        )
+        events = [event for event in page.events if event.stream_id not in quarantined]
+        if events:
+            await apply(connection, events)
+        if page.reached > position:
+            await connection.execute(ADVANCE_CHECKPOINT, {"name": self._name, "sequence": page.reached})
+        return page, quarantine
+
+    async def _lock_checkpoint(self, connection: Connection) -> tuple[int, QuarantineStats]:
+        if self._is_first_run:
+            await connection.execute(INSERT_CHECKPOINT, {"name": self._name})
+            await connection.execute(MARK_ALL_DUE, {"name": self._name})
+        ((_, position, *quarantine),), _ = await LOCK_STATE.lock_rows(
+            connection, {"names": [self._name]}, wait_for_locks=True
+        )
+        return position, QuarantineStats(*quarantine)
+
+    async def _find_quarantined(self, connection: Connection, stream_ids: Collection[str]) -> Collection[str]:
+        """Return the IDs in `stream_ids` whose event streams are set aside because the read model failed on them."""
+        params = {"name": self._name, "stream_ids": list(stream_ids)}
+        return set((await connection.execute(SELECT_QUARANTINED, params)).column())
+
+    async def _apply_per_stream(self, connection: Connection, events: Sequence[RecordedEvent]) -> None:
+        """Apply events to the read model one event stream at a time, setting each failing stream aside for a retry."""
+        streams: dict[str, list[RecordedEvent]] = {}
+        for event in events:
+            streams.setdefault(event.stream_id, []).append(event)
+        for stream_id, stream_events in streams.items():
+            await self._apply_or_quarantine(connection, stream_id, stream_events)
+
+    async def _retry_quarantined(self) -> None:
+        """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
+        async with self._database.transaction() as connection:
+            position, _ = await self._lock_checkpoint(connection)
+            due = (await connection.execute(SELECT_DUE, {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX})).column()
+            for stream_id, events in (await PostgresEventStore(connection).load(due)).items():
+                if await self._apply_or_quarantine(
+                    connection, stream_id, [event for event in events if event.position <= position]
+                ):
+                    await connection.execute(RELEASE_STREAM, {"name": self._name, "stream_id": stream_id})
+                    log.info(
+                        "projection released a quarantined stream",
+                        extra={"projection": self._name, "stream_id": stream_id},
+                    )
+
+    async def _apply_or_quarantine(
+        self, connection: Connection, stream_id: str, events: Sequence[RecordedEvent]
+    ) -> bool:
+        """Apply one event stream's events to the read model; on failure, set the stream aside and return False."""
+        try:
+            async with connection.savepoint():
+                await self._apply(connection, events)
+        except Exception as error:
+            if not _is_poison_event_error(error):
+                raise
+            log.exception("projection quarantined a stream", extra={"projection": self._name, "stream_id": stream_id})
+            reason = f"{type(error).__name__}: {error}"[:REASON_LENGTH_MAX]
+            await connection.execute(QUARANTINE_STREAM, {"name": self._name, "stream_id": stream_id, "reason": reason})
+            return False
+        return True
+
+
+def _is_poison_event_error(error: Exception) -> bool:
+    """Return whether an error in updating a read model may be due to one event: invalid data or a handler bug.
+
+    Database outages, lock timeouts and schema mismatches do not count.
+    """
+    if isinstance(error, DATABASE_ERRORS):
+        return sqlstate(error).startswith(BAD_DATA_SQLSTATES)
+    return not isinstance(error, DockyardError)

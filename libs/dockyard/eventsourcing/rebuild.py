@@ -1,0 +1,286 @@
+"""Online rebuild of a CQRS read model: events are replayed into a new table that then replaces the live one.
+
+The rebuild uses a separate schema with an empty copy of the table and its own checkpoint. That schema comes first in
+the connection's search path, so the ordinary projection handler fills the copy and still finds the event store.
+
+1.  Create the schema.
+2.  Apply events in batches until the copy has reached the watermark.
+3.  In one transaction: lock the live checkpoint, catch up with it, swap the table and the checkpoint, and drop the
+    schema.
+
+Queries see no change until step 3 commits. After a crash the schema remains, and the next run resumes from it. See
+ADR 27.
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from hashlib import sha256
+
+from asyncpg import (
+    DependentObjectsStillExistError,
+    InsufficientPrivilegeError,
+    InvalidSchemaNameError,
+    UndefinedTableError,
+)
+from sqlalchemy import Double, bindparam, text
+
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import ConflictError, LockTimeoutError
+from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.telemetry.logs import get_logger
+
+SCHEMA = "rebuilding"
+# Approximate duration of one catch-up phase. The client repeats its call until the rebuild is done.
+TIME_SLICE_SECONDS = 1.0
+# A run that has not been resumed for this long has expired, and another run may take over its work.
+RUN_TIMEOUT_SECONDS = 10.0
+# Lock timeout of each attempt to swap the tables. It limits how long queries queue behind the swap.
+SWAP_LOCK_TIMEOUT_MS = 50
+
+AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP = (
+    f"rebuild.{point}" for point in ("after-start", "after-batch", "before-swap", "after-swap")
+)
+declare(AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP)
+
+log = get_logger(__name__)
+
+# Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
+LOCK_LIVE_CHECKPOINT = text(
+    """
+    INSERT INTO public.projections AS serving (name, sequence) VALUES (:view, 0)
+    ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
+    """
+)
+# Generates the statements, in execution order, that create an empty copy of the live table with the same storage
+# options, constraints, index names and grants.
+SELECT_COPY_DDL = text(
+    """
+    WITH serving AS (
+        SELECT pg_class.*, format('%I.%I', CAST(:schema AS text), relname) AS copy
+          FROM pg_class WHERE oid = to_regclass('public.' || quote_ident(:view))
+    )
+    SELECT command FROM (
+        SELECT 1, format('CREATE TABLE %s (LIKE public.%I INCLUDING ALL EXCLUDING INDEXES)%s', copy, relname,
+                         ' WITH (' || array_to_string(reloptions, ', ') || ')')
+          FROM serving
+         UNION ALL
+        SELECT 2, format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname, pg_get_constraintdef(pg_constraint.oid))
+          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype IN ('p', 'u', 'x')
+         UNION ALL
+        SELECT 3, regexp_replace(pg_get_indexdef(indexrelid), ' ON .+? USING ', format(' ON %s USING ', copy))
+          FROM serving JOIN pg_index ON indrelid = serving.oid
+         WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid)
+         UNION ALL
+        SELECT 4, format('GRANT %s ON %s TO %s', privilege_type, copy,
+                         CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END)
+          FROM serving, aclexplode(relacl) WHERE grantee <> relowner
+    ) AS commands (place, command) ORDER BY place, command
+    """
+)
+SELECT_COLUMNS = text(
+    """
+    SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY attnum)
+      FROM pg_attribute
+     WHERE attrelid = to_regclass('public.' || quote_ident(:view)) AND attnum > 0 AND NOT attisdropped
+    """
+)
+# The rebuild's own checkpoint and quarantine, and a record of the run that owns it.
+CREATE_SCHEMA_DDL = (
+    f"CREATE SCHEMA {SCHEMA}",
+    f"CREATE TABLE {SCHEMA}.projections (LIKE public.projections INCLUDING ALL)",
+    f"CREATE TABLE {SCHEMA}.quarantined_streams (LIKE public.quarantined_streams INCLUDING ALL)",
+    f"CREATE TABLE {SCHEMA}.runs (view text, shape text, run text, last_progress_at timestamptz)",
+)
+DROP_SCHEMA = f"DROP SCHEMA {SCHEMA} CASCADE"
+REBUILD_EXISTS = text(f"SELECT to_regclass('{SCHEMA}.runs') IS NOT NULL")
+SELECT_RUN = text(
+    """
+    SELECT view, run, shape, last_progress_at < now() - make_interval(secs => :timeout_seconds) AS is_expired FROM runs
+    """
+).bindparams(bindparam("timeout_seconds", RUN_TIMEOUT_SECONDS, type_=Double))
+INSERT_RUN = text("INSERT INTO runs (view, run, last_progress_at, shape) VALUES (:view, :run, now(), :shape)")
+RESUME_RUN = text("UPDATE runs SET run = :run, last_progress_at = now()")
+# The live table's comment holds the ID of the run that built it.
+SELECT_BUILT_BY = text("SELECT obj_description(to_regclass('public.' || quote_ident(:view)), 'pg_class')")
+
+# The checkpoint never moves backwards, which preserves read-your-writes consistency.
+COPY_CHECKPOINT = text(
+    """
+    INSERT INTO public.projections AS serving (name, sequence) SELECT name, sequence FROM projections
+    ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
+    """
+)
+DELETE_QUARANTINE = text("DELETE FROM public.quarantined_streams WHERE projection = :view")
+COPY_QUARANTINE = text("INSERT INTO public.quarantined_streams SELECT * FROM quarantined_streams")
+# Reads the rebuild's progress, or that of the live read model once the rebuild schema has been dropped.
+SELECT_PROGRESS = text(
+    """
+    SELECT sequence, coalesce(pg_sequence_last_value('events_sequence_seq'), 0),
+           (SELECT count(*) FROM quarantined_streams WHERE projection = :view)
+      FROM projections WHERE name = :view
+    """
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RebuildProgress:
+    """The progress of a read model rebuild.
+
+    Attributes:
+        is_done: True once the rebuilt table has replaced the live one.
+        position: The event store position that the rebuilt table has reached.
+        newest: The last position in the event store.
+        quarantined_streams: Number of streams whose events could not be applied.
+    """
+
+    is_done: bool
+    position: int
+    newest: int
+    quarantined_streams: int
+
+
+class ProjectionRebuilder:
+    """A resumable job that rebuilds one read model from the event store while the old one serves queries.
+
+    Each call works for about a second, and any replica can continue the work. The read model must be a single table
+    named after the projection. The rebuild opens its own connection, so it takes none from the request pool.
+    """
+
+    def __init__(self, url: str, projection: str, apply: ProjectionHandler, clock: Clock) -> None:
+        self._url = url
+        self._projection = projection
+        self._apply = apply
+        self._clock = clock
+
+    async def resume(self, key: str) -> RebuildProgress:
+        """Start or continue the read model rebuild identified by an idempotency key, and return its progress.
+
+        Call repeatedly with the same key until `is_done` is true. The work of an expired run is taken over.
+
+        Raises:
+            ConflictError: If another run is active, or a dependent object or missing privilege prevents the rebuild.
+        """
+        # COMMENT ON TABLE accepts no bind parameters. A hex digest is safe to interpolate, whatever the key is.
+        run_id = sha256(key.encode()).hexdigest()
+        async with self._open_database() as database:
+            try:
+                is_done = await self._claim(database, run_id) or await self._build(database, run_id)
+            except (InvalidSchemaNameError, UndefinedTableError):
+                # A concurrent request with the same key has finished the rebuild. The next call reports that.
+                is_done = False
+            except (DependentObjectsStillExistError, InsufficientPrivilegeError) as error:
+                detail = " ".join(filter(None, (error.args[0], error.detail)))
+                raise ConflictError(
+                    f"the database rejected the rebuild: {detail}", code="rebuild-not-allowed"
+                ) from error
+            async with database.read() as connection:
+                return RebuildProgress(
+                    is_done, *(await connection.execute(SELECT_PROGRESS, {"view": self._projection})).one()
+                )
+
+    async def _claim(self, database: Database, run_id: str) -> bool:
+        """Make the rebuild attempt `run_id` the owner of a read model's rebuild, or return True if it has finished.
+
+        Creates the rebuild schema if it is missing or outdated, and takes over the work of an expired run.
+
+        Raises:
+            ConflictError: If another run is active.
+        """
+        async with database.transaction() as connection:
+            await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
+            if await connection.scalar(SELECT_BUILT_BY, {"view": self._projection}) == run_id:
+                return True
+            commands = (
+                await connection.execute(SELECT_COPY_DDL, {"view": self._projection, "schema": SCHEMA})
+            ).column()
+            columns = await connection.scalar(SELECT_COLUMNS, {"view": self._projection})
+            expected = {"view": self._projection, "shape": "; ".join([columns, *commands])}
+            existing = (
+                (await connection.execute(SELECT_RUN)).one_or_none()
+                if await connection.scalar(REBUILD_EXISTS)
+                else None
+            )
+            if existing and existing.run != run_id and not existing.is_expired:
+                raise ConflictError(
+                    f"another rebuild of {existing.view} is running; "
+                    f"if it has stopped, retry in {RUN_TIMEOUT_SECONDS:.0f} s",
+                    code="rebuild-running",
+                )
+            if existing and {"view": existing.view, "shape": existing.shape} == expected:
+                await connection.execute(RESUME_RUN, {"run": run_id})
+                return False
+            # There is no rebuild to resume, or the live table's definition has changed since it started.
+            for command in (*([DROP_SCHEMA] if existing else []), *CREATE_SCHEMA_DDL, *commands):
+                await connection.run(command)
+            await connection.execute(INSERT_RUN, {**expected, "run": run_id})
+        failpoint(AFTER_START)
+        return False
+
+    async def _build(self, database: Database, run_id: str) -> bool:
+        """Replay events into the new read model for a limited time, and return whether it has gone live."""
+        updater = ProjectionUpdater(database, self._projection, self._apply)
+        if not await self._catch_up(updater):
+            return False
+        async with database.read() as connection:
+            # Without statistics, the first queries would be planned for an empty table.
+            await connection.run(f"ANALYZE {SCHEMA}.{self._projection}")
+        if not await self._catch_up(updater):
+            return False
+        try:
+            async with database.transaction() as connection:
+                is_done = await self._swap_tables(connection, updater, run_id)
+        except LockTimeoutError:
+            log.info("rebuild timed out waiting for a lock to swap tables", extra={"projection": self._projection})
+            return False
+        failpoint(AFTER_SWAP)
+        return is_done
+
+    async def _catch_up(self, updater: ProjectionUpdater) -> bool:
+        """Replay events into the read model being rebuilt, and return whether it caught up within about a second."""
+        deadline = self._clock.monotonic() + TIME_SLICE_SECONDS
+        while self._clock.monotonic() < deadline:
+            page, _ = await updater.advance()
+            failpoint(AFTER_BATCH)
+            if page.reached >= page.settled:
+                return True
+        return False
+
+    async def _swap_tables(self, connection: Connection, updater: ProjectionUpdater, run_id: str) -> bool:
+        """Replace the live read model table with the rebuilt one, or return False if the rebuilt one still lags.
+
+        One more batch of events is applied first. The swap also replaces the live checkpoint and quarantine, and drops
+        the rebuild schema.
+
+        Raises:
+            LockTimeoutError: If running queries hold a lock on the live table.
+        """
+        await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
+        await updater.advance_within(connection)
+        if not await connection.count(COPY_CHECKPOINT):
+            return False
+        await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
+        await connection.execute(COPY_QUARANTINE)
+        for command in (
+            # Lock before the timeout is shortened: autovacuum takes a second to yield the new table.
+            f"LOCK TABLE {SCHEMA}.{self._projection}",
+            f"SET LOCAL lock_timeout = {SWAP_LOCK_TIMEOUT_MS}",
+            f"DROP TABLE public.{self._projection}",
+            f"ALTER TABLE {SCHEMA}.{self._projection} SET SCHEMA public",
+            f"COMMENT ON TABLE public.{self._projection} IS '{run_id}'",
+            DROP_SCHEMA,
+        ):
+            await connection.run(command)
+        failpoint(BEFORE_SWAP)
+        return True
+
+    @asynccontextmanager
+    async def _open_database(self) -> AsyncIterator[Database]:
+        database = Database.open(self._url, 1, "dockyard-rebuild", pool="rebuild", first_schema=SCHEMA)
+        try:
+            yield database
+        finally:
+            await database.close()

@@ -1,0 +1,1 @@
+"""Servers, clients and error mapping for gRPC."""

@@ -1,0 +1,82 @@
+"""gRPC client helpers: a reconnecting channel, and unary calls with a deadline, tracing and typed errors."""
+
+from collections.abc import Awaitable, Callable
+from functools import cache
+from typing import Any, TypeVar, cast
+
+import grpc
+from google.protobuf.descriptor import Descriptor
+from opentelemetry import propagate
+from opentelemetry.trace import SpanKind
+
+from dockyard.grpc import server as grpc_server
+from dockyard.grpc.errors import from_rpc_error
+from dockyard.grpc.reloading_tls_channel import ReloadingTlsChannel
+from dockyard.grpc.server import MESSAGE_BYTES_MAX, keepalive_options
+from dockyard.runtime.certificates import CertificateStore
+from dockyard.runtime.outbound_proxy import GRPC_NO_PROXY
+from dockyard.runtime.request_context import current_request
+from dockyard.telemetry import names
+from dockyard.telemetry.tracing import child_span
+
+RECONNECT_BACKOFF_MS_MAX = 500
+# The time that one connection attempt may take, including the TLS and HTTP/2 handshakes.
+CONNECT_TIMEOUT_MS = 2_000
+
+R = TypeVar("R")
+
+
+def create_channel(address: str, certificates: CertificateStore | None = None) -> grpc.aio.Channel:
+    """Create a gRPC channel that detects a dead server with keepalive pings and reconnects quickly.
+
+    Args:
+        address: `host:port` or `ipv4:host:port,host:port`. Calls are balanced round robin over all its addresses.
+        certificates: Enables mTLS. Without it, the channel is not encrypted.
+    """
+    first, _, others = address.removeprefix("ipv4:").partition(",")
+    options = [
+        GRPC_NO_PROXY,
+        ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
+        ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
+        ("grpc.lb_policy_name", "round_robin"),
+        *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, grpc_server.PEER_KEEPALIVE_TIMEOUT_MS),
+        ("grpc.initial_reconnect_backoff_ms", 100),
+        ("grpc.max_reconnect_backoff_ms", RECONNECT_BACKOFF_MS_MAX),
+        # Despite its name, this option is the connect timeout (MIN_CONNECT_TIMEOUT in gRPC's connection backoff).
+        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS),
+        *([("grpc.default_authority", first)] if others else ()),
+    ]
+    if certificates is None:
+        return grpc.aio.insecure_channel(address, options)
+    reloading = ReloadingTlsChannel(
+        lambda credentials: grpc.aio.secure_channel(address, credentials, options), certificates
+    )
+    return cast("grpc.aio.Channel", reloading)
+
+
+async def call_unary(method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
+    """Make one unary gRPC call with a timeout, propagating the trace and the request context.
+
+    Raises:
+        UnavailableError: If the call was not sent.
+        InDoubtError: If the call failed and the server may have processed it.
+        DockyardError: The error that the server returned, as its original class.
+    """
+    name = _find_method_name(request.DESCRIPTOR)
+    with child_span(name, kind=SpanKind.CLIENT, attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}):
+        headers = dict(current_request().headers)
+        propagate.inject(headers)
+        try:
+            return await method(request, timeout=timeout_seconds, metadata=tuple(headers.items()))
+        except grpc.aio.AioRpcError as error:
+            raise from_rpc_error(error) from error
+
+
+@cache
+def _find_method_name(request: Descriptor) -> str:
+    """Return the full name of the gRPC method that takes a request type, for span names. Stubs do not expose it."""
+    methods = (method for service in request.file.services_by_name.values() for method in service.methods)
+    return next(
+        (f"{method.containing_service.full_name}/{method.name}" for method in methods if method.input_type is request),
+        "grpc",
+    )

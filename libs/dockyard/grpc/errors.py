@@ -1,0 +1,171 @@
+"""Conversion between the platform's errors and gRPC's rich error model (`google.rpc.Status`)."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
+
+import grpc
+from google.protobuf import any_pb2, duration_pb2
+from google.protobuf.message import DecodeError, Message
+from google.rpc import code_pb2, error_details_pb2, status_pb2
+
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InDoubtError,
+    InvalidRequestError,
+    LockTimeoutError,
+    NotFoundError,
+    OverloadedError,
+    RejectedError,
+    RequestInProgressError,
+    UnavailableError,
+    ceil_ms,
+    get_retry_after,
+)
+
+ERROR_DOMAIN = "dockyard"
+
+# An error travels in trailers, with its message three times and partly percent-encoded. Clients drop trailers that
+# exceed 8 KiB.
+ERROR_TEXT_BYTES_MAX = 500
+
+VIOLATIONS_MAX = 10
+
+STATUS_DETAILS_KEY = "grpc-status-details-bin"
+
+STATUS_CODES: Mapping[type[DockyardError], int] = {
+    InvalidRequestError: code_pb2.INVALID_ARGUMENT,
+    NotFoundError: code_pb2.NOT_FOUND,
+    ConflictError: code_pb2.FAILED_PRECONDITION,
+    RequestInProgressError: code_pb2.ABORTED,
+    IdempotencyKeyReusedError: code_pb2.INVALID_ARGUMENT,
+    RejectedError: code_pb2.FAILED_PRECONDITION,
+    UnavailableError: code_pb2.UNAVAILABLE,
+    OverloadedError: code_pb2.RESOURCE_EXHAUSTED,
+    LockTimeoutError: code_pb2.UNAVAILABLE,
+    InDoubtError: code_pb2.DEADLINE_EXCEEDED,
+    DockyardError: code_pb2.INTERNAL,
+}
+
+# Sent in `ErrorInfo.metadata["kind"]`. These names are part of the API: they must not follow a class rename.
+WIRE_NAMES: Mapping[type[DockyardError], str] = {
+    InvalidRequestError: "invalid-request",
+    NotFoundError: "not-found",
+    ConflictError: "conflict",
+    RequestInProgressError: "request-in-progress",
+    IdempotencyKeyReusedError: "idempotency-key-reused",
+    RejectedError: "rejected",
+    UnavailableError: "unavailable",
+    OverloadedError: "overloaded",
+    LockTimeoutError: "lock-timeout",
+    InDoubtError: "in-doubt",
+    DockyardError: "internal",
+}
+
+# The error class for each wire name. "internal" is left out: after a bug in the server, the outcome is in doubt.
+_ERROR_CLASSES: Mapping[str, type[DockyardError]] = {
+    name: error_class for error_class, name in WIRE_NAMES.items() if error_class is not DockyardError
+}
+
+# The statuses that prove, even without error details, that the call had no effect. RESOURCE_EXHAUSTED does not: gRPC
+# also uses it when the response was too large to receive.
+_BARE_STATUS_ERRORS: Mapping[grpc.StatusCode, type[DockyardError]] = {
+    grpc.StatusCode.INVALID_ARGUMENT: InvalidRequestError,
+    grpc.StatusCode.NOT_FOUND: NotFoundError,
+    grpc.StatusCode.UNIMPLEMENTED: InvalidRequestError,
+    grpc.StatusCode.PERMISSION_DENIED: RejectedError,
+    grpc.StatusCode.UNAUTHENTICATED: RejectedError,
+}
+
+# gRPC's messages for a call that was never sent. Socket errors ("connection refused", "no route to host") are not
+# listed, because they also appear when an open connection fails after the server has received the call.
+_NOT_SENT_PHRASES = ("failed to connect", "connections to all backends failing", "dns resolution failed")
+
+# The key in `ErrorInfo.metadata` that holds the wire name of the error's class.
+KIND_KEY = "kind"
+
+M = TypeVar("M", bound=Message)
+
+
+def to_status_code(error: DockyardError) -> int:
+    """Return the gRPC status code for an error, using its nearest base class in `STATUS_CODES`."""
+    return next(STATUS_CODES[error_class] for error_class in type(error).__mro__ if error_class in STATUS_CODES)
+
+
+def to_rich_status(error: DockyardError) -> status_pb2.Status:
+    """Convert an error to a `google.rpc.Status` with `ErrorInfo`, and `RetryInfo` and `BadRequest` if they apply."""
+    error_class = next(WIRE_NAMES[error_class] for error_class in type(error).__mro__ if error_class in WIRE_NAMES)
+    message = _truncate(error.message)
+    metadata = {key: _truncate(value) for key, value in error.details.items()}
+    details: list[Any] = [
+        error_details_pb2.ErrorInfo(
+            reason=error.code, domain=ERROR_DOMAIN, metadata={**metadata, KIND_KEY: error_class}
+        )
+    ]
+    if seconds := get_retry_after(error):
+        delay = duration_pb2.Duration()
+        delay.FromMilliseconds(ceil_ms(seconds))
+        details.append(error_details_pb2.RetryInfo(retry_delay=delay))
+    if isinstance(error, InvalidRequestError):
+        fields = error.fields or {"": message}
+        violations = [
+            error_details_pb2.BadRequest.FieldViolation(field=path, description=_truncate(rule))
+            for path, rule in list(fields.items())[:VIOLATIONS_MAX]
+        ]
+        details.append(error_details_pb2.BadRequest(field_violations=violations))
+    return status_pb2.Status(code=to_status_code(error), message=message, details=[_pack(detail) for detail in details])
+
+
+def _truncate(text: str) -> str:
+    return text.encode(errors="replace")[:ERROR_TEXT_BYTES_MAX].decode(errors="ignore")
+
+
+def _pack(message: Any) -> any_pb2.Any:
+    packed = any_pb2.Any()
+    packed.Pack(message)
+    return packed
+
+
+def from_rpc_error(error: grpc.aio.AioRpcError) -> DockyardError:
+    """Convert a failed gRPC call to the platform error that the client should raise.
+
+    An error from another Dockyard service keeps its class, code and details. Any other status becomes `InDoubtError`,
+    unless it proves that the call had no effect.
+    """
+    message = error.details() or error.code().name
+    details = _parse_details(error)
+    info = _unpack_first(details, error_details_pb2.ErrorInfo())
+    if info is not None and info.domain == ERROR_DOMAIN:
+        error_class = _ERROR_CLASSES.get(info.metadata.get(KIND_KEY, ""), InDoubtError)
+        retry = _unpack_first(details, error_details_pb2.RetryInfo())
+        return error_class(
+            message,
+            code=info.reason,
+            details={key: value for key, value in info.metadata.items() if key != KIND_KEY},
+            retry_after_seconds=retry.retry_delay.ToMilliseconds() / 1000 if retry is not None else None,
+        )
+    if error.code() is grpc.StatusCode.UNAVAILABLE and any(phrase in message.lower() for phrase in _NOT_SENT_PHRASES):
+        return UnavailableError(message, code="peer-unreachable")
+    return _BARE_STATUS_ERRORS.get(error.code(), InDoubtError)(
+        message, code=f"grpc-{error.code().name.lower().replace('_', '-')}"
+    )
+
+
+def _parse_details(error: grpc.aio.AioRpcError) -> Sequence[any_pb2.Any]:
+    """Return the details of the `google.rpc.Status` in a call's trailers, or nothing if it is missing or invalid."""
+    for key, value in error.trailing_metadata() or ():
+        if key == STATUS_DETAILS_KEY and isinstance(value, bytes):
+            with suppress(DecodeError):
+                return list(status_pb2.Status.FromString(value).details)
+    return ()
+
+
+def _unpack_first(details: Sequence[any_pb2.Any], message: M) -> M | None:
+    """Unpack the first gRPC error detail of the same type as `message` into it and return it, or else None."""
+    for detail in details:
+        with suppress(DecodeError):
+            if detail.Unpack(message):
+                return message
+    return None

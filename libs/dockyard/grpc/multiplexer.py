@@ -1,0 +1,228 @@
+"""Multiplexing of commands over long-lived gRPC streams, with results that may arrive in any order.
+
+A unary call costs both sides several times as much as a message on an open stream. Each stream reaches only one
+replica, so a small pool of streams is used round robin and renewed regularly. See ADR 32.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextvars import Context
+from typing import Any
+
+import grpc
+
+from dockyard.errors import DockyardError, InDoubtError
+from dockyard.grpc.errors import from_rpc_error
+
+STREAM_POOL_SIZE = 2
+# An older stream accepts no new commands, so that load moves to new replicas and away from stopping ones.
+STREAM_LIFETIME_SECONDS = 10.0
+# The suggested retry delay for a command that the server is still processing.
+IN_PROGRESS_RETRY_AFTER_SECONDS = 0.25
+
+# Opens a bidirectional streaming call.
+StreamFactory = Callable[[], Any]
+
+
+class StreamLostError(InDoubtError):
+    """An error raised when a gRPC stream closes before a command's response arrives.
+
+    The command may have run. It can be retried on another stream.
+    """
+
+    default_code = "stream-lost"
+
+
+class _PendingBatchResults:
+    """The results received so far for a batch of commands, with futures for those that the server reports as slow."""
+
+    def __init__(self, count: int) -> None:
+        self.results: list[Any] = [None] * count
+        self.late_results: dict[int, asyncio.Future[Any]] = {}
+        self.remaining = count
+        # The time of the response, by the server's clock.
+        self.responded_at_unix_ms = 0
+        self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+
+class GrpcCommandMultiplexer:
+    """A client that sends batches of commands over a pool of gRPC streams and matches results by sequence number.
+
+    Args:
+        open_stream: Opens a bidirectional stream. Its responses must have the fields `results`, `sequences`,
+            `pending_sequences` (commands whose results come later) and `responded_at_unix_ms`.
+        request_type: The request message class, with the fields `commands` and `first_sequence`.
+    """
+
+    def __init__(self, open_stream: StreamFactory, request_type: type) -> None:
+        self._open_stream = open_stream
+        self._request_type = request_type
+        self._streams: deque[_MultiplexedStream] = deque()
+
+    async def execute(self, commands: Sequence[Any], timeout_seconds: float) -> tuple[Sequence[Any], int]:
+        """Send a batch of commands on one of the pooled gRPC streams and wait for their results.
+
+        Returns:
+            The results in the order of the commands, and the server's response time in Unix milliseconds. A command
+                that the server reports as pending has a future in place of its result. That future has the same
+                deadline and can fail with the same errors.
+
+        Raises:
+            UnavailableError: If the commands were certainly not sent.
+            StreamLostError: If the stream closed before the results arrived.
+            InDoubtError: If the results did not arrive within the timeout.
+        """
+        stream, batch = self._next_stream(), _PendingBatchResults(len(commands))
+        first = stream.send(commands, batch)
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + timeout_seconds
+        try:
+            async with asyncio.timeout_at(deadline):
+                await batch.done
+        except TimeoutError:
+            raise InDoubtError("the service did not respond in time", code="grpc-deadline-exceeded") from None
+        except asyncio.CancelledError:
+            for future in batch.late_results.values():
+                future.cancel()
+            raise
+        finally:
+            stream.abandon(range(first, first + len(commands)), batch)
+        for future in batch.late_results.values():
+            loop.call_at(deadline, _time_out, future)
+        return batch.results, batch.responded_at_unix_ms
+
+    def _next_stream(self) -> "_MultiplexedStream":
+        now = asyncio.get_running_loop().time()
+        while self._streams and not self._streams[0].is_accepting(now):
+            self._streams.popleft().close()
+        if len(self._streams) < STREAM_POOL_SIZE:
+            self._streams.appendleft(
+                _MultiplexedStream(self._open_stream(), self._request_type, now + STREAM_LIFETIME_SECONDS)
+            )
+        self._streams.rotate(-1)
+        return self._streams[-1]
+
+
+class _MultiplexedStream:
+    """A gRPC stream shared by many callers.
+
+    It has its own reader and writer tasks, so that a cancelled caller does not close it for the others.
+    """
+
+    def __init__(self, call: Any, request_type: type, expires_at: float) -> None:
+        self._call = call
+        self._request_type = request_type
+        self._expires_at = expires_at
+        self._next_sequence = 1
+        self._pending: dict[int, tuple[_PendingBatchResults, int]] = {}
+        self._unsent: deque[Any] = deque()
+        self._wakeup = asyncio.Event()
+        self._is_closing = False
+        # True once a caller has stopped waiting for a result.
+        self._has_abandoned_requests = False
+        loop = asyncio.get_running_loop()
+        # An empty context, so that the tasks do not inherit the first caller's trace and deadline.
+        self._tasks = [loop.create_task(work(), context=Context()) for work in (self._read, self._write)]
+
+    def is_accepting(self, now: float) -> bool:
+        return now < self._expires_at and not self._is_closing
+
+    def close(self) -> None:
+        """Stop accepting commands on the gRPC stream, and close it once the pending results have arrived."""
+        self._is_closing = True
+        self._wakeup.set()
+        self._cancel_if_abandoned()
+
+    def _cancel_if_abandoned(self) -> None:
+        """Cancel a closing gRPC stream if no caller awaits its unanswered commands, to free a server stream slot."""
+        if self._is_closing and self._has_abandoned_requests and not self._pending:
+            self._call.cancel()
+
+    def send(self, commands: Sequence[Any], batch: _PendingBatchResults) -> int:
+        """Queue a batch of commands for writing to the gRPC stream, and return the first one's sequence number."""
+        first = self._next_sequence
+        self._next_sequence += len(commands)
+        self._pending.update((first + index, (batch, index)) for index in range(len(commands)))
+        self._unsent.append(self._request_type(commands=commands, first_sequence=first))
+        self._wakeup.set()
+        return first
+
+    def abandon(self, sequences: range, batch: _PendingBatchResults) -> None:
+        """Stop waiting for a command batch's missing results, except those that the server said it will send later."""
+        if batch.remaining:
+            for index, sequence in enumerate(sequences):
+                if index not in batch.late_results:
+                    self._pending.pop(sequence, None)
+            self._has_abandoned_requests = True
+            self._cancel_if_abandoned()
+
+    async def _write(self) -> None:
+        try:
+            while self._unsent or not self._is_closing:
+                await self._wakeup.wait()
+                self._wakeup.clear()
+                while self._unsent:
+                    await self._call.write(self._unsent.popleft())
+            await self._call.done_writing()
+        except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError, asyncio.CancelledError):
+            pass  # The reader task reports why the stream closed.
+
+    async def _read(self) -> None:
+        failure: DockyardError = StreamLostError("the service closed the stream before it responded")
+        try:
+            while (response := await self._call.read()) is not grpc.aio.EOF:
+                self._handle_response(response)
+        except grpc.aio.AioRpcError as error:
+            failure = _translate_error(error)
+        except (grpc.aio.UsageError, asyncio.CancelledError):
+            pass  # This process closed the channel.
+        finally:
+            self.close()
+            for batch, index in self._pending.values():
+                future = batch.late_results.get(index, batch.done)
+                if not future.done():
+                    future.set_exception(failure)
+            self._pending.clear()
+
+    def _handle_response(self, response: Any) -> None:
+        for sequence in response.pending_sequences:
+            batch, index = self._pending.get(sequence, (None, 0))
+            if batch is not None:
+                batch.results[index] = batch.late_results[index] = asyncio.get_running_loop().create_future()
+                self._record_result(batch, response)
+        for sequence, result in zip(response.sequences, response.results, strict=False):
+            batch, index = self._pending.pop(sequence, (None, 0))
+            if batch is None:
+                continue  # The caller has stopped waiting.
+            if (late_result := batch.late_results.get(index)) is None:
+                batch.results[index] = result
+                self._record_result(batch, response)
+            elif not late_result.done():
+                late_result.set_result(result)
+
+    def _record_result(self, batch: _PendingBatchResults, response: Any) -> None:
+        batch.remaining -= 1
+        if not batch.remaining and not batch.done.done():
+            batch.responded_at_unix_ms = response.responded_at_unix_ms
+            batch.done.set_result(None)
+
+
+def _time_out(future: "asyncio.Future[Any]") -> None:
+    """Fail the future of a slow command with a "request-in-progress" error, unless its result has arrived."""
+    if not future.done():
+        error = InDoubtError(
+            "the service is still processing the command",
+            code="request-in-progress",
+            retry_after_seconds=IN_PROGRESS_RETRY_AFTER_SECONDS,
+        )
+        future.set_exception(error)
+
+
+def _translate_error(error: grpc.aio.AioRpcError) -> DockyardError:
+    translated = from_rpc_error(error)
+    return (
+        StreamLostError("the connection was lost before the response arrived")
+        if isinstance(translated, InDoubtError)
+        else translated
+    )

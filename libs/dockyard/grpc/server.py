@@ -1,0 +1,288 @@
+"""The gRPC server that all services use, with validation, rich errors, tracing, health checks and reflection."""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, NoReturn, cast
+
+import grpc
+from google.protobuf import descriptor_pool
+from google.protobuf.message import DecodeError
+from google.rpc import code_pb2
+from grpc_health.v1 import health, health_pb2, health_pb2_grpc
+from grpc_status import rpc_status
+from opentelemetry import propagate, trace
+from opentelemetry.trace import SpanKind
+
+from dockyard.errors import DockyardError, InvalidRequestError, ceil_ms, get_retry_after
+from dockyard.grpc.errors import to_rich_status, to_status_code
+from dockyard.grpc.reflection import enable_reflection
+from dockyard.grpc.stream_limits import GrpcStreamLimiter
+from dockyard.grpc.validation import validate_message
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
+from dockyard.runtime.request_context import Priority, RequestContext, parse_request_context, use_request_context
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import (
+    add_error_event,
+    current_ids,
+    mark_failed,
+    new_unsampled_context,
+    tracer,
+    use_context,
+)
+
+# The default limit for a request. A parsed message can take thirty times as much memory.
+REQUEST_BYTES_MAX = 256 * 1024
+# The limit for a batch from another service: 128 commands, each with 100 order lines and 8 KiB of baggage.
+BATCH_REQUEST_BYTES_MAX = 2560 * 1024
+# The limit for a response. The largest is a page of 200 orders with 100 lines each.
+MESSAGE_BYTES_MAX = 4 * 1024 * 1024
+# The same limit as for HTTP headers. By default gRPC randomly rejects calls above 8 KiB, which baggage alone can reach.
+METADATA_BYTES_MAX = 32 * 1024
+# The server pings a silent client after this interval, and disconnects it if the ping times out.
+KEEPALIVE_MS = 10_000
+KEEPALIVE_TIMEOUT_MS = 5_000
+# Channels between services ping more often, because a frozen replica holds up calls that another could serve.
+PEER_KEEPALIVE_MS = 3_000
+PEER_KEEPALIVE_TIMEOUT_MS = 2_000
+# The time that a new connection has to complete the HTTP/2 handshake.
+HANDSHAKE_TIMEOUT_MS = 10_000
+# The time for calls in flight to finish when their connection reaches its maximum age. It exceeds any call's timeout.
+CONNECTION_AGE_GRACE_MS = 90_000
+CONNECTIONS_MAX = 1_000
+# Concurrent calls per connection. The client queues any further calls.
+CONCURRENT_STREAMS_MAX = 256
+# The trailer that tells a client how many milliseconds to wait before a retry (gRPC proposal A6).
+RETRY_PUSHBACK_KEY = "grpc-retry-pushback-ms"
+# The status codes that mark a server span as failed, according to OpenTelemetry's conventions for gRPC.
+SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
+
+log = get_logger(__name__)
+_monotonic = SystemClock().monotonic
+
+
+Context = grpc.aio.ServicerContext[Any, Any]
+UnaryHandler = Callable[[Any, Context], Awaitable[Any]]
+ServicerRegistrar = Callable[[grpc.aio.Server], None]
+ServerWithHealth = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
+
+
+class _ValidateAndTraceInterceptor(grpc.aio.ServerInterceptor):
+    """A gRPC interceptor that adds validation, tracing, metrics and rich errors to unary calls, and limits streams."""
+
+    def __init__(self, priority: Priority) -> None:
+        self._priority = priority
+        self.streams = GrpcStreamLimiter(_abort)
+        # Wrapped handlers by method name. They are cached because gRPC looks up the handler for every call.
+        self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
+
+    async def intercept_service(self, continuation: Any, details: grpc.HandlerCallDetails) -> Any:
+        cached = self._handlers.get(details.method)
+        if cached is not None:
+            return cached
+        handler = await continuation(details)
+        if handler is None:
+            return None
+        method, deserializer = details.method.removeprefix("/"), _wrap_deserializer(handler.request_deserializer)
+        if handler.unary_unary is None:
+            wrapped = self.streams.wrap_handler(method, handler, deserializer)
+        else:
+            wrapped = grpc.unary_unary_rpc_method_handler(
+                _wrap_unary(method, handler.unary_unary, self._priority),
+                request_deserializer=deserializer,
+                response_serializer=handler.response_serializer,
+            )
+        self._handlers[details.method] = wrapped
+        return wrapped
+
+
+def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
+    """Wrap a protobuf deserializer so that it returns an `InvalidRequestError` for malformed input.
+
+    If the deserializer raised, gRPC would report only UNKNOWN to the client.
+    """
+
+    def deserialize(data: bytes) -> Any:
+        try:
+            return deserializer(data)
+        except DecodeError:
+            return InvalidRequestError("the request is not a valid message for this method", code="malformed-body")
+
+    return deserialize
+
+
+def _wrap_unary(method: str, handler: UnaryHandler, priority: Priority) -> UnaryHandler:
+    duration = metrics.GRPC_DURATION_SECONDS.labels(method)
+    # The commands of a batch are validated and rejected individually, by the batch handler.
+    is_batch = method.endswith("/ExecuteBatch")
+    is_health_check = method.startswith(f"{health.SERVICE_NAME}/")
+
+    async def wrapped(request: Any, context: Context) -> Any:
+        metadata = context.invocation_metadata() or ()
+        trace_scope = use_context(new_unsampled_context()) if is_health_check else _server_span(method, metadata)
+        request_context = _build_request_context(metadata, context, priority)
+        with duration.time(), trace_scope, use_request_context(request_context):
+            try:
+                if not is_batch:
+                    request_context.raise_if_expired()
+                if isinstance(request, InvalidRequestError):
+                    raise request
+                if not is_batch:
+                    validate_message(request)
+                response = await handler(request, context)
+            except grpc.aio.AbortError:
+                raise
+            except NotImplementedError:
+                # Generated servicers raise this for a method that the service does not override.
+                _record_status(method, "UNIMPLEMENTED")
+                await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"{method} is not implemented")
+            except Exception as error:  # noqa: BLE001  (outermost handler: internal errors must not reach the client)
+                await _abort(method, context, error)
+            _record_status(method, "OK")
+        return response
+
+    return wrapped
+
+
+@contextmanager
+def _server_span(method: str, metadata: Iterable[tuple[str, str | bytes]]) -> Iterator[None]:
+    """Open a server span that continues the client's trace, if any. `_record_status` sets the span's status."""
+    headers: dict[str, str] = {}
+    for name, value in metadata:
+        if isinstance(value, str):
+            headers[name] = f"{headers[name]},{value}" if name in headers else value
+    with (
+        use_context(propagate.extract(headers)),
+        tracer.start_as_current_span(
+            method,
+            kind=SpanKind.SERVER,
+            attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: method},
+            record_exception=False,
+            set_status_on_exception=False,
+        ),
+    ):
+        yield
+
+
+def _record_status(method: str, code: str, message: str = "") -> None:
+    """Count a finished gRPC call in the metrics, and set its status code on the current span."""
+    metrics.GRPC_CALLS.labels(method, code).inc()
+    span = trace.get_current_span()
+    span.set_attribute(names.RPC_STATUS, code)
+    if code in SERVER_ERRORS:
+        mark_failed(span, code, message)
+
+
+def _build_request_context(
+    metadata: Iterable[tuple[str, str | bytes]], context: Context, priority: Priority
+) -> RequestContext:
+    """Build the request context from a gRPC call's metadata, with the call's timeout as its deadline."""
+    # The type stub omits None, which means that the client set no deadline.
+    remaining = cast("float | None", context.time_remaining())
+    return parse_request_context(metadata, math.inf if remaining is None else _monotonic() + remaining, priority)
+
+
+async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
+    """Abort a gRPC call with the status code and `google.rpc.Status` details that describe an exception.
+
+    An unexpected error is logged, and the client receives only INTERNAL and the trace id.
+    """
+    if not isinstance(error, DockyardError) or to_status_code(error) == code_pb2.INTERNAL:
+        log.error("gRPC call failed", exc_info=error, extra={"method": method})
+        error = DockyardError("the error is logged under this trace id", details={"trace_id": current_ids()[0]})
+    status = to_rich_status(error)
+    add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
+    _record_status(method, code_pb2.Code.Name(status.code), error.message)
+    await context.abort_with_status(_with_pushback(rpc_status.to_status(status), get_retry_after(error)))
+    raise AssertionError("abort_with_status must raise")
+
+
+def _with_pushback(status: Any, seconds: float | None) -> grpc.Status:
+    """Add a retry delay to a gRPC status as a pushback trailer, because gRPC's own retries ignore `RetryInfo`."""
+    pushback = ((RETRY_PUSHBACK_KEY, str(ceil_ms(seconds))),) if seconds else ()
+    updated: grpc.Status = status._replace(trailing_metadata=(*status.trailing_metadata, *pushback))
+    return updated
+
+
+def create_server(
+    service_names: Sequence[str],
+    add_servicers: ServicerRegistrar,
+    connection_options: GrpcServerConnectionOptions = GrpcServerConnectionOptions(),  # noqa: B008  (immutable)
+    priority: Priority = Priority.NORMAL,
+    request_bytes_max: int = REQUEST_BYTES_MAX,
+) -> ServerWithHealth:
+    """Create a gRPC server with the health and reflection services. It is not yet bound or started.
+
+    Args:
+        service_names: The full names of the services, for health checks, reflection and metrics.
+        add_servicers: Registers the servicers on the server.
+        connection_options: Port sharing and the maximum connection age.
+        priority: The priority of calls that do not specify one.
+        request_bytes_max: The size limit for a request message.
+
+    Returns:
+        The server, and an async function that sets its health status to serving (True) or not serving (False).
+    """
+    interceptor = _ValidateAndTraceInterceptor(priority)
+    server = grpc.aio.server(
+        interceptors=[interceptor],
+        options=[
+            ("grpc.max_receive_message_length", request_bytes_max),
+            ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
+            ("grpc.max_metadata_size", METADATA_BYTES_MAX),
+            # With SO_REUSEPORT, a second process on the same port receives half of the connections.
+            ("grpc.so_reuseport", int(connection_options.reuse_port)),
+            *keepalive_options(KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS),
+            ("grpc.server_handshake_timeout_ms", HANDSHAKE_TIMEOUT_MS),
+            ("grpc.max_connection_age_ms", int(connection_options.max_age_seconds * 1000)),
+            ("grpc.max_connection_age_grace_ms", CONNECTION_AGE_GRACE_MS),
+            ("grpc.max_allowed_incoming_connections", CONNECTIONS_MAX),
+            ("grpc.max_concurrent_streams", CONCURRENT_STREAMS_MAX),
+            ("grpc.keepalive_permit_without_calls", 1),
+            ("grpc.http2.min_recv_ping_interval_without_data_ms", PEER_KEEPALIVE_MS // 2),
+        ],
+    )
+    stop = server.stop
+
+    async def stop_with_streams(grace: float | None) -> None:
+        """Stop the gRPC server and close its open streams, which would otherwise use up the grace period."""
+        # Deferred, so that `stop` first tells clients to send new calls elsewhere.
+        asyncio.get_running_loop().call_soon(interceptor.streams.close)
+        await stop(grace)
+
+    server.stop = stop_with_streams  # type: ignore[method-assign]  # the server class cannot be subclassed
+    add_servicers(server)
+    _init_call_metrics(service_names)
+    health_servicer = health.aio.HealthServicer()
+    health_pb2_grpc.add_HealthServicer_to_server(health_servicer, server)
+    enable_reflection((*service_names, health.SERVICE_NAME), server)
+
+    async def set_serving(is_serving: bool) -> None:
+        status = health_pb2.HealthCheckResponse.SERVING if is_serving else health_pb2.HealthCheckResponse.NOT_SERVING
+        for name in ("", *service_names):
+            await health_servicer.set(name, status)
+
+    return server, set_serving
+
+
+def keepalive_options(interval_ms: int, timeout_ms: int) -> list[tuple[str, int]]:
+    """Return the gRPC options that send keepalive pings at an interval and drop a connection on timeout."""
+    return [
+        ("grpc.keepalive_time_ms", interval_ms),
+        ("grpc.keepalive_timeout_ms", timeout_ms),
+        # This defaults to one minute, and the longer of the two timeouts applies.
+        ("grpc.http2.ping_timeout_ms", timeout_ms),
+    ]
+
+
+def _init_call_metrics(service_names: Sequence[str]) -> None:
+    """Initialise each gRPC method's metrics at zero, so that Prometheus sees the first call as an increase."""
+    for name in service_names:
+        for method in descriptor_pool.Default().FindServiceByName(name).methods:
+            full_name = f"{name}/{method.name}"
+            metrics.GRPC_DURATION_SECONDS.labels(full_name)
+            for code in ("OK", "INTERNAL", "UNAVAILABLE"):
+                metrics.GRPC_CALLS.labels(full_name, code)

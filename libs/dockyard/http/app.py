@@ -1,0 +1,318 @@
+"""The FastAPI application that every service shares: tracing, metrics, problem details and idempotency keys."""
+
+import hashlib
+import os
+import re
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import nullcontext
+from functools import lru_cache
+from typing import Annotated, Any
+
+import msgspec
+from fastapi import APIRouter, FastAPI, Header, Request, Response
+from fastapi.exceptions import RequestValidationError
+from fastapi.routing import iter_route_contexts
+from pydantic import BaseModel
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
+from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
+
+from dockyard.errors import DockyardError, UnavailableError
+from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router
+from dockyard.http.limits import MAX_BODY_BYTES
+from dockyard.http.normalisation import RequestNormalisationMiddleware, route_path
+from dockyard.http.openapi import complete_openapi
+from dockyard.http.problem_details import (
+    HTTP_METHODS,
+    IDEMPOTENCY_KEY,
+    on_dockyard_error,
+    on_http_exception,
+    on_validation_error,
+    problem_response,
+)
+from dockyard.runtime import lag_registry
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import (
+    BACKGROUND_CONTEXT,
+    PRIORITY_HEADER,
+    REQUEST_CONTEXT_EXTENSION,
+    Priority,
+    RequestContext,
+    parse_priority,
+    use_request_context,
+)
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import new_unsampled_context, use_context
+from dockyard.validation import FIELD_CONSTRAINTS
+
+POSITION_HEADER = "Dockyard-Position"
+AFTER_HEADER = "Dockyard-After"
+WAIT_SECONDS_MAX = 60.0
+IDEMPOTENCY_KEY_LENGTH_MAX = FIELD_CONSTRAINTS["idempotency_key"].max_length
+# nginx's status for a client that disconnected before the response. It appears only in metrics.
+CLIENT_CLOSED_REQUEST = 499
+# The number of combinations of method, route and status whose metric objects are cached.
+METRIC_CACHE_SIZE = 1_000
+
+log = get_logger(__name__)
+
+_KNOWN_METHODS = frozenset(HTTP_METHODS)
+_PROBE_PATHS = frozenset({"/healthz", "/readyz", "/metrics"})
+_SAFE_METHODS = frozenset({"GET", "HEAD"})
+_PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.IGNORECASE)
+_monotonic = SystemClock().monotonic
+
+ReadinessCheck = Callable[[], Awaitable[None]]
+# An alias for modules that pass routers along without importing FastAPI.
+Router = APIRouter
+
+
+def create_app(
+    service: str,
+    description: str,
+    router: APIRouter,
+    readiness_checks: Sequence[ReadinessCheck] = (),
+    *,
+    lifespan: Lifespan[FastAPI] | None = None,
+) -> FastAPI:
+    """Create a service's public FastAPI application, with problem details, metrics, health checks and `/docs`.
+
+    Args:
+        service: The service's name.
+        description: One sentence for the OpenAPI document.
+        router: The service's routes.
+        readiness_checks: Checks that `/readyz` awaits. Each raises if the service cannot handle requests.
+        lifespan: A FastAPI lifespan for the service's startup and shutdown.
+    """
+    routers = [router, _health_router(readiness_checks), APIRouter(lifespan=lifespan)]
+    return _build_app(service, description, LINKS, routers, Priority.NORMAL)
+
+
+def create_admin_app(
+    service: str, readiness_checks: Sequence[ReadinessCheck] = (), routers: Iterable[APIRouter] = ()
+) -> FastAPI:
+    """Create a service's admin FastAPI application, which serves operator routes, health checks and `/metrics`.
+
+    Admin requests have critical priority by default, so their outgoing calls bypass circuit breakers and bulkheads.
+    They can still fail under overload, for example if all database connections are busy.
+    """
+    links = {**LINKS, "metrics": ("/metrics", "Prometheus metrics")}
+    description = f"The admin API of the {service} service, for operators."
+    return _build_app(
+        service, description, links, [*routers, _health_router(readiness_checks), _metrics_router()], Priority.CRITICAL
+    )
+
+
+def _build_app(
+    service: str, description: str, links: IndexPageLinks, routers: Iterable[APIRouter], priority: Priority
+) -> FastAPI:
+    app = _FastApiWithErrorDocs(
+        title=f"Dockyard {service}",
+        description=description,
+        version="1",
+        max_body_size=MAX_BODY_BYTES,
+        # FastAPI's own pages load scripts from a CDN. `docs_router` serves them from this process.
+        docs_url=None,
+        redoc_url=None,
+        # A redirect would trust the request's Host header.
+        redirect_slashes=False,
+        # FastAPI creates the server span. Metrics go to Prometheus, and logs to standard error.
+        telemetry={"operation_spans": False, "metrics": False, "logs": False, "exclude": _is_probe},
+        # Generated clients use the operation id as the function name.
+        generate_unique_id_function=lambda route: route.name,
+    )
+    for router in routers:
+        app.include_router(router)
+    app.include_router(docs_router(service, description, links))
+    app.add_exception_handler(DockyardError, on_dockyard_error)
+    app.add_exception_handler(RequestValidationError, on_validation_error)
+    app.add_exception_handler(HTTPException, on_http_exception)
+    app.add_middleware(RequestNormalisationMiddleware)
+    app.add_middleware(_ContextAndMetricsMiddleware, priority=priority)
+    _init_request_metrics(app)
+    return app
+
+
+class _FastApiWithErrorDocs(FastAPI):
+    def openapi(self) -> dict[str, Any]:
+        """Return FastAPI's OpenAPI document with the error responses added."""
+        return self.openapi_schema or complete_openapi(super().openapi())
+
+
+def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
+    routes = APIRouter(tags=["monitoring"])
+
+    @routes.get("/healthz", summary="Check liveness")
+    async def live() -> dict[str, str]:
+        """Report that the process is running (liveness check)."""
+        return {"status": "live"}
+
+    @routes.get("/readyz", summary="Check readiness")
+    async def is_ready(request: Request) -> dict[str, Any]:
+        """Return the service's readiness, or 503 if it is shutting down or a dependency is unavailable.
+
+        `pid` is the id of the responding process. `stalled` maps each stalled background component to its lag in
+        seconds. A stalled component does not fail the check, because the other replicas would have the same lag.
+        """
+        if getattr(request.app.state, "is_shutting_down", False):
+            raise UnavailableError("this replica is shutting down; retry on another one", code="shutting-down")
+        for check in readiness_checks:
+            await check()
+        return {"status": "ready", "pid": os.getpid(), "stalled": lag_registry.stalled_components()}
+
+    return routes
+
+
+def _metrics_router() -> APIRouter:
+    routes = APIRouter(tags=["monitoring"])
+    text = {"content": {"text/plain": {"schema": {"type": "string"}}}}
+
+    @routes.get("/metrics", response_class=Response, responses={200: text})
+    async def show_metrics() -> Response:
+        """Return the process's metrics in the Prometheus text format."""
+        return Response(metrics.render(), media_type=metrics.CONTENT_TYPE)
+
+    return routes
+
+
+class _ContextAndMetricsMiddleware:
+    """ASGI middleware that sets the request context, records metrics and turns unhandled errors into 500."""
+
+    def __init__(self, app: ASGIApp, priority: Priority) -> None:
+        self._app = app
+        self._priority = priority
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
+            return
+        started_at = _monotonic()
+        request = _build_request_context(scope, self._priority, started_at)
+        with use_context(new_unsampled_context()) if _is_probe(scope) else nullcontext(), use_request_context(request):
+            status = await self._serve(scope, receive, send)
+        # A request that fails because its client disconnected is not a server error.
+        _record_metrics(
+            scope, CLIENT_CLOSED_REQUEST if request.client.is_disconnected and status >= 500 else status, started_at
+        )
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> int:
+        """Run the ASGI application for one request and return the response status. An unhandled error becomes 500."""
+        status = 0
+
+        async def send_and_record_status(message: Message) -> None:
+            nonlocal status
+            if message["type"] == "http.response.start":
+                status = message["status"]
+            await send(message)
+
+        try:
+            await self._app(scope, receive, send_and_record_status)
+        except ClientDisconnect:
+            status = CLIENT_CLOSED_REQUEST
+        except Exception:  # The outermost handler: the error is logged and never shown to the client.
+            if status:
+                raise  # The response has started, so the server logs the error and closes the connection.
+            log.exception("HTTP request failed", extra={"method": scope["method"], "path": scope["path"]})
+            response = problem_response(500, "internal", "the error is logged under this trace id", scope)
+            await response(scope, receive, send_and_record_status)
+        return status
+
+
+def _build_request_context(scope: Scope, priority: Priority, now: float) -> RequestContext:
+    """Build an HTTP request's context (priority and deadline) from its `Priority` and `Prefer: wait` headers.
+
+    The client can lower the default `priority` but not raise it. Only GET and HEAD requests get a deadline.
+    """
+    extensions = scope.get("extensions")
+    default: RequestContext = (
+        extensions.get(REQUEST_CONTEXT_EXTENSION, BACKGROUND_CONTEXT) if extensions else BACKGROUND_CONTEXT
+    )
+    deadline = default.deadline
+    for name, value in scope["headers"]:
+        if name == PRIORITY_HEADER.encode():
+            # A client can only lower its priority.
+            priority = max(priority, parse_priority(value.decode("latin-1")))
+        elif (
+            name == b"prefer"
+            and scope["method"] in _SAFE_METHODS
+            and (seconds := parse_prefer_wait(value.decode("latin-1")))
+        ):
+            deadline = now + seconds
+    if deadline == default.deadline and priority is default.priority:
+        return default
+    return RequestContext(deadline, priority, client=default.client)
+
+
+def _record_metrics(scope: Scope, status: int, started_at: float) -> None:
+    requests, duration = _get_metrics(_method_label(scope), _route_label(scope), status)
+    requests.inc()
+    duration.observe(_monotonic() - started_at)
+
+
+@lru_cache(maxsize=METRIC_CACHE_SIZE)
+def _get_metrics(method: str, route: str, status: int) -> tuple[Any, Any]:
+    return metrics.HTTP_REQUESTS.labels(method, route, status), metrics.HTTP_DURATION_SECONDS.labels(method, route)
+
+
+def _init_request_metrics(app: FastAPI) -> None:
+    """Initialise each API route's metrics at zero, so that Prometheus sees the first request as an increase."""
+    for route in iter_route_contexts(app.routes):
+        path = route.path or ""
+        if path.startswith("/v1/"):
+            for method in route.methods or ():
+                metrics.HTTP_DURATION_SECONDS.labels(method, path)
+                for status in (route.status_code or 200, 500, 503):
+                    metrics.HTTP_REQUESTS.labels(method, path, status)
+
+
+def _is_probe(scope: Scope) -> bool:
+    """Return whether the request is a health check or a metrics scrape. These are not traced."""
+    return route_path(scope) in _PROBE_PATHS
+
+
+def _route_label(scope: Scope) -> str:
+    """Return the request's route template as a metric label. Raw paths would make the cardinality unbounded."""
+    return getattr(scope.get("route"), "path", "unmatched")
+
+
+def _method_label(scope: Scope) -> str:
+    """Return the request's HTTP method as a metric label, or OpenTelemetry's `_OTHER` for an unknown method."""
+    method: str = scope["method"]
+    return method if method in _KNOWN_METHODS else "_OTHER"
+
+
+# Async, because FastAPI runs a synchronous dependency in a thread.
+async def idempotency_key(
+    key: Annotated[
+        str,
+        Header(
+            alias=IDEMPOTENCY_KEY,
+            min_length=1,
+            max_length=IDEMPOTENCY_KEY_LENGTH_MAX,
+            pattern=FIELD_CONSTRAINTS["idempotency_key"].pattern,
+            description="A retry with the same key has no second effect. Change the key for each new request.",
+            examples=["8e03978e-40d5-43e8-bc93-6894a57f9324"],
+        ),
+    ],
+) -> str:
+    """Return the request's `Idempotency-Key` header, as a FastAPI dependency.
+
+    A missing or invalid key results in 400. See draft-ietf-httpapi-idempotency-key-header.
+    """
+    return key
+
+
+def parse_prefer_wait(prefer: str) -> float:
+    """Return the `wait` seconds of a `Prefer` header (RFC 7240 §4.3), capped at 60, or 0 if there are none."""
+    match = _PREFER_WAIT.search(prefer)
+    return min(float(match.group(1)), WAIT_SECONDS_MAX) if match else 0.0
+
+
+def fingerprint(method: str, path: str, body: BaseModel) -> bytes:
+    """Hash a request, to tell a retry from a different request under the same idempotency key.
+
+    The hash covers the validated body, so whitespace, key order and spelled-out defaults do not change it.
+    """
+    canonical = msgspec.json.encode(body.model_dump(mode="json", exclude_defaults=True), order="sorted")
+    return hashlib.sha256(b"\0".join((method.encode(), path.encode(), canonical))).digest()

@@ -1,0 +1,64 @@
+"""Opaque pagination tokens that encode the start of the next page and are valid for only one list."""
+
+import base64
+import binascii
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+
+from dockyard.errors import InvalidRequestError
+from dockyard.validation import FIELD_CONSTRAINTS
+
+PAGE_TOKEN_LENGTH_MAX = FIELD_CONSTRAINTS["page_token"].max_length
+# The default and maximum page sizes, chosen for lists with large items.
+PAGE_SIZE, PAGE_SIZE_MAX = 50, 200
+
+
+def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = PAGE_SIZE_MAX) -> int:
+    """Return the requested page size, or the default if the client requested 0.
+
+    Raises:
+        InvalidRequestError: If the size is not between 1 and `maximum`.
+    """
+    size = requested or default
+    if not 1 <= size <= maximum:
+        raise InvalidRequestError(f"page_size must be 1 to {maximum}, not {size}")
+    return size
+
+
+def encode_page_token(key: str, *scope: str) -> str:
+    """Encode a page's last key as an opaque token for the next page. An empty key (no next page) gives "".
+
+    `scope` names the list and its filters. The token is valid only with the same scope. It is not signed.
+    """
+    return base64.urlsafe_b64encode((_scope_checksum(scope) + key).encode()).rstrip(b"=").decode() if key else ""
+
+
+def _scope_checksum(scope: tuple[str, ...]) -> str:
+    return f"{zlib.crc32(chr(0).join(scope).encode()):08x}"
+
+
+def decode_page_token(
+    token: str, *scope: str, is_key: Callable[[str], bool] = FIELD_CONSTRAINTS["transaction_id"].is_valid
+) -> str:
+    """Return the pagination key in a page token, or "" for an empty token, which requests the first page.
+
+    Args:
+        token: A token from `encode_page_token`.
+        *scope: The name of the list and its filters, as passed to `encode_page_token`.
+        is_key: Validates the decoded key. By default it must have the form of a transaction id.
+
+    Raises:
+        InvalidRequestError: If the token is malformed, belongs to another list, or contains an invalid key.
+    """
+    if not token:
+        return ""
+    with suppress(binascii.Error, UnicodeDecodeError, ValueError):
+        if len(token) <= PAGE_TOKEN_LENGTH_MAX:
+            decoded = base64.b64decode(token + "=" * (-len(token) % 4), altchars=b"-_", validate=True).decode()
+            key = decoded.removeprefix(_scope_checksum(scope))
+            if key != decoded and is_key(key):
+                return key
+    raise InvalidRequestError(
+        "page_token is not valid for this list; use the previous page's next_page_token", code="page-token-invalid"
+    )

@@ -1,0 +1,239 @@
+"""Conversion of platform, validation and FastAPI errors to HTTP problem details responses (RFC 9457)."""
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+from fastapi import Request, Response
+from fastapi.exceptions import RequestValidationError
+from opentelemetry import trace
+from pydantic import BaseModel
+from starlette.exceptions import HTTPException
+from starlette.routing import Match
+from starlette.types import Scope
+
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InDoubtError,
+    InvalidRequestError,
+    LockTimeoutError,
+    NotFoundError,
+    OverloadedError,
+    RateLimitedError,
+    RejectedError,
+    RequestInProgressError,
+    UnavailableError,
+    get_retry_after,
+)
+from dockyard.telemetry import names
+from dockyard.telemetry.tracing import add_error_event, current_ids
+from dockyard.validation import FIELD_CONSTRAINTS
+
+PROBLEM_MEDIA_TYPE = "application/problem+json"
+IDEMPOTENCY_KEY = "Idempotency-Key"
+HTTP_METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
+# A response lists at most this many invalid fields.
+FIELD_PROBLEMS_MAX = 20
+
+HTTP_STATUSES: Mapping[type[DockyardError], int] = {
+    InvalidRequestError: 400,
+    NotFoundError: 404,
+    ConflictError: 409,
+    RequestInProgressError: 409,
+    IdempotencyKeyReusedError: 422,
+    RejectedError: 409,
+    UnavailableError: 503,
+    OverloadedError: 429,
+    LockTimeoutError: 503,
+    InDoubtError: 504,
+    DockyardError: 500,
+}
+
+TITLES: Mapping[int, str] = {
+    400: "The request is malformed",
+    401: "Authentication is required",
+    402: "The payment was declined",
+    403: "Permission is denied",
+    404: "The resource was not found",
+    405: "The method is not allowed",
+    408: "The request timed out",
+    409: "The request conflicts with the current state",
+    413: "The request is too large",
+    415: "The media type is not supported",
+    422: "The request cannot be processed",
+    429: "Too many requests",
+    431: "The headers are too large",
+    500: "Internal server error",
+    503: "The service is temporarily unavailable",
+    504: "The outcome of the request is unknown",
+}
+
+BODY_TOO_LARGE = "body-too-large"
+_FRAMEWORK_CODES: Mapping[int, str] = {
+    400: "malformed-body",
+    408: "request-timeout",
+    413: BODY_TOO_LARGE,
+    415: "media-type-not-supported",
+}
+
+
+class FieldProblem(BaseModel):
+    """A validation error in one field of a request.
+
+    `pointer` locates the field as in RFC 6901: `/body/lines/0/quantity`, `/query/page_size` or `/header/Prefer`.
+    """
+
+    pointer: str
+    detail: str
+
+
+class Problem(BaseModel):
+    """An error response in the problem details format (RFC 9457).
+
+    `code` is a stable identifier for programs, and `detail` is a human-readable message.
+    """
+
+    type: str
+    title: str
+    status: int
+    detail: str
+    instance: str
+    code: str
+    trace_id: str
+    details: dict[str, str] = {}
+    errors: list[FieldProblem] = []
+
+
+def problem_response(
+    status: int,
+    code: str,
+    detail: str,
+    scope: Scope,
+    *,
+    details: Mapping[str, str] | None = None,
+    errors: Sequence[FieldProblem] = (),
+    headers: Mapping[str, str] | None = None,
+) -> Response:
+    """Build an HTTP error response with a problem details body (RFC 9457) that includes the path and trace id."""
+    body = {
+        "type": f"{scope.get('root_path', '')}/problems/{code}",
+        "title": TITLES.get(status, "Error"),
+        "status": status,
+        "detail": detail,
+        "instance": quote(scope["path"]),
+        "code": code,
+        "trace_id": current_ids()[0],
+        **({"details": dict(details)} if details else {}),
+        **({"errors": [error.model_dump() for error in errors]} if errors else {}),
+    }
+    return Response(
+        msgspec.json.encode(body), status_code=status, media_type=PROBLEM_MEDIA_TYPE, headers=dict(headers or {})
+    )
+
+
+def to_http_status(error: DockyardError) -> int:
+    """Return the HTTP status for an error, using its nearest base class in `HTTP_STATUSES`."""
+    return next(HTTP_STATUSES[error_class] for error_class in type(error).__mro__ if error_class in HTTP_STATUSES)
+
+
+async def on_dockyard_error(request: Request, error: Exception) -> Response:
+    """Convert a `DockyardError` that a route raised to a problem details response. Re-raise an internal error."""
+    assert isinstance(error, DockyardError)
+    if to_http_status(error) == 500:
+        raise error  # The request middleware logs it and responds with 500, as for any other bug.
+    add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
+    return to_problem_response(error, request.scope)
+
+
+def to_problem_response(error: DockyardError, scope: Scope) -> Response:
+    """Convert an error to a problem details response, with `Retry-After` if the error has a retry delay."""
+    retry_seconds = get_retry_after(error)
+    headers = {"Retry-After": str(math.ceil(retry_seconds))} if retry_seconds else {}
+    if isinstance(error, RateLimitedError):
+        headers.update(error.details)
+    return problem_response(
+        to_http_status(error), error.code, error.message, scope, details=error.details, headers=headers
+    )
+
+
+async def on_validation_error(request: Request, error: Exception) -> Response:
+    """Return 422 for an invalid body or parameter, 400 for an invalid idempotency key, 415 for a non-JSON body."""
+    assert isinstance(error, RequestValidationError)
+    if isinstance(error.body, bytes) and any(item["loc"][0] == "body" for item in error.errors()):
+        # FastAPI leaves a body unparsed if its Content-Type is not JSON.
+        return problem_response(415, _FRAMEWORK_CODES[415], "send Content-Type: application/json", request.scope)
+    # A body that a route and its dependency both declare is validated twice.
+    field_errors = list({tuple(item["loc"]): item for item in error.errors()[:FIELD_PROBLEMS_MAX]}.values())
+    problems = [
+        FieldProblem(pointer=_json_pointer(item["loc"]), detail=_field_error_detail(item)) for item in field_errors
+    ]
+    key_error = next((item for item in field_errors if tuple(item["loc"]) == ("header", IDEMPOTENCY_KEY)), None)
+    if key_error is not None:
+        missing = key_error["type"] == "missing"
+        status, code = 400, "idempotency-key-missing" if missing else "idempotency-key-invalid"
+        detail = (
+            f"this request needs an {IDEMPOTENCY_KEY} header"
+            if missing
+            else f"{IDEMPOTENCY_KEY} must be 1 to 255 visible characters"
+        )
+    else:
+        status, code = 422, "invalid-request"
+        detail = "; ".join(f"{problem.pointer}: {problem.detail}" for problem in problems[:3])
+    return problem_response(status, code, detail, request.scope, errors=problems)
+
+
+def _field_error_detail(problem: Mapping[str, Any]) -> str:
+    """Return the message for a field's validation error, preferring the wording that gRPC validation also uses."""
+    names = [part for part in problem["loc"] if isinstance(part, str)]
+    # A value of the wrong type, such as 5 for "5", keeps Pydantic's message.
+    is_text = problem["type"].startswith("string_") and problem["type"] != "string_type"
+    constraint = FIELD_CONSTRAINTS.get(names[-1]) if is_text else None
+    return constraint.requirement if constraint else str(problem["msg"])
+
+
+async def on_http_exception(request: Request, error: Exception) -> Response:
+    """Convert an `HTTPException`, such as for an unknown path or method, to a problem details response.
+
+    An OPTIONS request for an existing path gets 204 with an `Allow` header instead.
+    """
+    assert isinstance(error, HTTPException)
+    status, scope, headers = error.status_code, request.scope, dict(error.headers or {})
+    match status:
+        case 404:
+            return problem_response(404, "no-such-path", "no route matches this path", scope, headers=headers)
+        case 405:
+            allowed = ", ".join(_allowed_methods(request))
+            if request.method == "OPTIONS":
+                return Response(status_code=204, headers={"Allow": allowed})
+            detail = f"{request.method} is not allowed for this path; use one of: {allowed}"
+            return problem_response(405, "method-not-allowed", detail, scope, headers={**headers, "Allow": allowed})
+        case _:
+            code = _FRAMEWORK_CODES.get(status, "http-rejected")
+            raw_detail: object = error.detail  # FastAPI allows any JSON value, but a problem's detail is a string.
+            detail = raw_detail if isinstance(raw_detail, str) else msgspec.json.encode(raw_detail).decode()
+            return problem_response(status, code, detail, scope, headers=headers)
+
+
+def _allowed_methods(request: Request) -> list[str]:
+    """Return all HTTP methods that the request's path supports, for the `Allow` header (RFC 9110 §10.2.1).
+
+    Starlette reports only the methods of the first matching route.
+    """
+    scope = dict(request.scope)
+    routed = {
+        method
+        for method in HTTP_METHODS
+        if any(route.matches({**scope, "method": method})[0] is Match.FULL for route in request.app.routes)
+    }
+    # Every path supports OPTIONS, and every path with GET supports HEAD.
+    return [
+        method for method in HTTP_METHODS if method in routed | {"OPTIONS"} or (method == "HEAD" and "GET" in routed)
+    ]
+
+
+def _json_pointer(location: Sequence[str | int]) -> str:
+    return "".join("/" + str(part).replace("~", "~0").replace("/", "~1") for part in location)

@@ -1,0 +1,281 @@
+"""The catalogue of API error codes, with the meaning of each and advice for the client.
+
+A problem's `type` is `/problems/CODE`. Every service documents every code, because an error from one service can reach
+the client through another.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import grpc
+
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InDoubtError,
+    InvalidRequestError,
+    LockTimeoutError,
+    NotFoundError,
+    OverloadedError,
+    RejectedError,
+    RequestInProgressError,
+    UnavailableError,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ErrorHandlingAdvice:
+    """An HTTP error status and the step that a client should take after receiving it."""
+
+    status: int
+    next_step: str
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemType:
+    """The documentation of one API error code: its meaning and the advice for the client.
+
+    `alternative` is set for a code that can come with a second status or call for a different reaction.
+    """
+
+    meaning: str
+    advice: ErrorHandlingAdvice
+    alternative: ErrorHandlingAdvice | None = None
+
+    @property
+    def all_advice(self) -> tuple[ErrorHandlingAdvice, ...]:
+        """The advice for a client that receives an API error code: the usual advice, then any alternative."""
+        return (self.advice,) if self.alternative is None else (self.advice, self.alternative)
+
+
+FIX_REQUEST = ErrorHandlingAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
+USE_OTHER_CARD = ErrorHandlingAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
+CHECK_URL = ErrorHandlingAdvice(404, "Check the URL and the id. Retrying will not help.")
+USE_OTHER_METHOD = ErrorHandlingAdvice(405, "Use one of the methods in the Allow header.")
+SEND_FASTER = ErrorHandlingAdvice(
+    408, "Send the whole request again without pausing, with the same Idempotency-Key if it has one."
+)
+RELOAD_STATE = ErrorHandlingAdvice(409, "Fetch the current state, then decide whether the request still applies.")
+RETRY_SAME_KEY = ErrorHandlingAdvice(
+    409, "Retry shortly with the same Idempotency-Key to get the result of the original request."
+)
+DO_NOT_RETRY = ErrorHandlingAdvice(
+    409, "The rejection is final. Do not retry, and compensate any work that depends on this request."
+)
+SEND_LESS = ErrorHandlingAdvice(413, "Send a smaller body, or split it into several requests.")
+SEND_JSON = ErrorHandlingAdvice(415, "Send the body as JSON, with `Content-Type: application/json`.")
+SEND_FEWER_HEADERS = ErrorHandlingAdvice(431, "Send fewer or shorter headers, or a shorter URL.")
+FIX_FIELDS = ErrorHandlingAdvice(422, "Correct the fields listed in `errors` or `detail`, then send the request again.")
+USE_NEW_KEY = ErrorHandlingAdvice(
+    422, "Use a new Idempotency-Key for a new request, or retry the original request unchanged."
+)
+SLOW_DOWN = ErrorHandlingAdvice(
+    429,
+    "This attempt had no effect, but an earlier one with the same Idempotency-Key may have. Retry the same request"
+    " after the delay in Retry-After.",
+)
+REPORT_BUG = ErrorHandlingAdvice(
+    500, "This is a bug. Report the `trace_id` to the operator. The outcome is unknown, so check it before retrying."
+)
+RETRY = ErrorHandlingAdvice(503, "The request had no effect. Retry it after the delay in Retry-After.")
+CHECK_OUTCOME = ErrorHandlingAdvice(
+    504, "The request may have taken effect. Check its outcome, or retry with the same Idempotency-Key."
+)
+
+# An error's nearest base class in this table applies, as for its HTTP status.
+ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
+    InvalidRequestError: FIX_REQUEST,
+    NotFoundError: CHECK_URL,
+    ConflictError: RELOAD_STATE,
+    RequestInProgressError: RETRY_SAME_KEY,
+    IdempotencyKeyReusedError: USE_NEW_KEY,
+    RejectedError: DO_NOT_RETRY,
+    UnavailableError: RETRY,
+    OverloadedError: SLOW_DOWN,
+    LockTimeoutError: RETRY,
+    InDoubtError: CHECK_OUTCOME,
+    DockyardError: REPORT_BUG,
+}
+
+_REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
+    "body-too-large": ProblemType("The request body exceeds the size limit.", SEND_LESS),
+    "malformed-body": ProblemType("The request body cannot be parsed as its Content-Type.", FIX_REQUEST),
+    "headers-too-large": ProblemType("The URL and headers exceed the size limit.", SEND_FEWER_HEADERS),
+    "http-rejected": ProblemType("The HTTP layer rejected the request. The status gives the reason.", FIX_REQUEST),
+    "idempotency-key-invalid": ProblemType("The Idempotency-Key must be 1 to 255 visible characters.", FIX_REQUEST),
+    "idempotency-key-missing": ProblemType(
+        "This operation needs a header such as `Idempotency-Key: order-17`, with a new key for each new request.",
+        FIX_REQUEST,
+    ),
+    "idempotency-key-reused": ProblemType("The Idempotency-Key was already used for a different request.", USE_NEW_KEY),
+    "invalid-request": ProblemType("Fields are missing, unknown or out of range.", FIX_FIELDS, FIX_REQUEST),
+    "media-type-not-supported": ProblemType("The Content-Type of the body is not supported.", SEND_JSON),
+    "method-not-allowed": ProblemType("The path exists but does not support this method.", USE_OTHER_METHOD),
+    "no-such-path": ProblemType("No route matches this path. Paths do not end in a slash.", CHECK_URL),
+    "not-found": ProblemType("There is no resource with this id.", CHECK_URL),
+    "page-token-invalid": ProblemType("The `page_token` did not come from a previous page of this list.", FIX_REQUEST),
+    "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_REQUEST),
+    "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
+    "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", FIX_REQUEST),
+}
+
+_STATE_PROBLEMS: Mapping[str, ProblemType] = {
+    "conflict": ProblemType("The resource's current state does not allow this operation.", RELOAD_STATE),
+    "rejected": ProblemType("The request violates a business rule.", DO_NOT_RETRY),
+    "request-in-progress": ProblemType("The same request is still being processed.", RETRY_SAME_KEY, CHECK_OUTCOME),
+    "hold-not-found": ProblemType("There is no hold or prepared transaction to confirm for this key.", DO_NOT_RETRY),
+    "transaction-expired": ProblemType(
+        "The transaction is older than the service's idempotency records.", DO_NOT_RETRY
+    ),
+    "already-compensated": ProblemType(
+        "The compensation arrived before the action, so the action will never run.", DO_NOT_RETRY
+    ),
+}
+
+_ORDER_PROBLEMS: Mapping[str, ProblemType] = {
+    "abandoned": ProblemType(
+        "The order's checkout stopped without completing or being compensated. Contact an operator.", RELOAD_STATE
+    ),
+    "already-rejected": ProblemType("The order was rejected, so there is nothing to cancel.", RELOAD_STATE),
+    "already-shipped": ProblemType("The order has shipped and can no longer be cancelled.", RELOAD_STATE),
+    "cancel-requested": ProblemType("The customer cancelled the order before it was confirmed.", DO_NOT_RETRY),
+    "checkout-timed-out": ProblemType("The checkout did not finish in time and was aborted.", DO_NOT_RETRY),
+    "hold-expired": ProblemType(
+        "A hold expired before the order was decided, so the checkout was aborted.", DO_NOT_RETRY
+    ),
+    "mixed-currencies": ProblemType("The order's products are priced in more than one currency.", DO_NOT_RETRY),
+    "naive-not-allowed": ProblemType("The naive coordination mode can lose money and is disabled.", FIX_REQUEST),
+    "order-cancelled": ProblemType("The order is cancelled.", RELOAD_STATE, DO_NOT_RETRY),
+    "order-confirmed": ProblemType("The order is confirmed.", RELOAD_STATE, DO_NOT_RETRY),
+    "order-pending": ProblemType("The order is still pending.", RELOAD_STATE, DO_NOT_RETRY),
+    "order-rejected": ProblemType("The order is rejected.", RELOAD_STATE, DO_NOT_RETRY),
+    "order-shipped": ProblemType("The order has shipped.", RELOAD_STATE, DO_NOT_RETRY),
+    "total-too-large": ProblemType("The order's total exceeds the limit for one charge.", DO_NOT_RETRY),
+}
+
+_INVENTORY_AND_SHIPPING_PROBLEMS: Mapping[str, ProblemType] = {
+    "already-dispatched": ProblemType("The shipment was dispatched and can no longer be cancelled.", DO_NOT_RETRY),
+    "no-capacity": ProblemType("No carrier has capacity for this zone within the booking window.", DO_NOT_RETRY),
+    "not-released": ProblemType("The shipment cannot be dispatched until its order is confirmed.", RELOAD_STATE),
+    "out-of-stock": ProblemType("The requested quantity is not in stock. `details` names the product.", DO_NOT_RETRY),
+    "products-contended": ProblemType("A concurrent request is adding the same products.", RETRY),
+    "stock-overflow": ProblemType("The product's total received quantity would exceed the maximum.", DO_NOT_RETRY),
+    "unknown-product": ProblemType("The catalogue has no such product.", DO_NOT_RETRY),
+    "zone-not-served": ProblemType("No carrier delivers to this zone.", DO_NOT_RETRY),
+}
+
+_PAYMENT_PROBLEMS: Mapping[str, ProblemType] = {
+    "card-declined": ProblemType("The issuer declined the card.", USE_OTHER_CARD, DO_NOT_RETRY),
+    "card-decryption-failed": ProblemType(
+        "The card token could not be decrypted for this payment. Nothing was charged.", DO_NOT_RETRY
+    ),
+    "charge-authorised": ProblemType("The charge is authorised but has not been captured or voided.", DO_NOT_RETRY),
+    "charge-captured": ProblemType("The charge was captured. It can be refunded but not voided.", DO_NOT_RETRY),
+    "charge-voided": ProblemType("The charge was voided and can no longer be authorised or captured.", DO_NOT_RETRY),
+    "insufficient-funds": ProblemType("The card has insufficient funds.", USE_OTHER_CARD, DO_NOT_RETRY),
+    "not-a-charge": ProblemType("The operation recorded under this key is not a charge.", DO_NOT_RETRY),
+    "provider-response-lost": ProblemType("The payment provider's response did not arrive.", CHECK_OUTCOME),
+    "provider-busy": ProblemType("The payment provider is temporarily not accepting requests.", RETRY),
+    "provider-failed": ProblemType(
+        "The payment provider failed without reporting the outcome of the request.", CHECK_OUTCOME
+    ),
+    "provider-rejected": ProblemType(
+        "The payment provider rejected the request for a reason other than the card.", DO_NOT_RETRY
+    ),
+    "provider-unreachable": ProblemType("The payment provider cannot be reached.", RETRY),
+    "refund-too-large": ProblemType("The refund exceeds the remaining amount of the charge.", DO_NOT_RETRY),
+    "unknown-card": ProblemType("The payment provider does not recognise the card.", FIX_FIELDS, FIX_REQUEST),
+}
+
+_ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
+    "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE),
+    "already-compensating": ProblemType("The transaction is already being compensated.", RELOAD_STATE),
+    "compensated-by-operator": ProblemType("An operator compensated the checkout.", DO_NOT_RETRY),
+    "evidence-contradicted": ProblemType(
+        "A service's records contradict the evidence. `details` shows what each service recorded.", RELOAD_STATE
+    ),
+    "force-closed": ProblemType("An operator closed the checkout.", DO_NOT_RETRY),
+    "no-coordinator": ProblemType("This action needs a coordinator, and the checkout has none.", RELOAD_STATE),
+    "not-a-checkout": ProblemType("A cancellation cannot be compensated. Retry, skip or close it.", RELOAD_STATE),
+    "not-parked": ProblemType(
+        "The transaction is still running automatically. This action applies only to a parked one.", RELOAD_STATE
+    ),
+    "not-skippable": ProblemType("This step cannot be skipped. `detail` lists the steps that can.", RELOAD_STATE),
+    "checkout-not-aborted": ProblemType("The checkout has not been aborted. Compensate it first.", RELOAD_STATE),
+    "concurrent-update": ProblemType("Another process or operator changed the transaction first.", RELOAD_STATE),
+    "rebuild-not-allowed": ProblemType(
+        "The database does not allow the projection to be rebuilt. `detail` gives the reason.", RELOAD_STATE
+    ),
+    "rebuild-running": ProblemType(
+        "Another rebuild of this projection is running or was recently active.", RELOAD_STATE
+    ),
+    "local-step-not-skippable": ProblemType(
+        "Only the order service's own step remains, and it cannot be skipped. Retry or close the transaction.",
+        RELOAD_STATE,
+    ),
+    "pivot-not-skippable": ProblemType(
+        "The transaction is waiting for its pivot step, which decides the outcome and cannot be skipped. Retry it.",
+        RELOAD_STATE,
+    ),
+    "transaction-active": ProblemType("The transaction is still active. Wait until it is parked.", RELOAD_STATE),
+    "steps-outstanding": ProblemType(
+        "Actions or compensations may still be outstanding. `details` lists them.", RELOAD_STATE
+    ),
+}
+
+_INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
+    "breaker-open": ProblemType("A dependency failed too often, so its circuit breaker is open.", RETRY),
+    "broker-unavailable": ProblemType("The message broker is unavailable.", RETRY),
+    "database-busy": ProblemType("Another transaction has locked a required row, or the schema is changing.", RETRY),
+    "deadline-exceeded": ProblemType("The request's deadline passed.", RETRY, CHECK_OUTCOME),
+    "empty-result": ProblemType("A service responded without a result.", CHECK_OUTCOME),
+    "lease-lost": ProblemType("This replica's lease expired, and other replicas are taking over its orders.", RETRY),
+    "lease-store-unavailable": ProblemType("The store that holds the replicas' leases is unavailable.", RETRY),
+    "history-unreadable": ProblemType(
+        "This replica cannot read the order's history. A newer version may have written it.", RETRY
+    ),
+    "in-doubt": ProblemType("It is not yet known whether the request took effect.", CHECK_OUTCOME),
+    "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),
+    "read-model-stale": ProblemType("The read model has not yet caught up with the requested position.", RETRY),
+    "shutting-down": ProblemType("This replica is shutting down.", RETRY),
+    "backpressure": ProblemType("Accepted work lags too far behind, so new work is rejected.", SLOW_DOWN),
+    "overloaded": ProblemType("The service is overloaded and is shedding load.", SLOW_DOWN),
+    "peer-unreachable": ProblemType("A required service cannot be reached.", RETRY),
+    "saga-ownership-lost": ProblemType("Another replica has taken over the transaction.", RELOAD_STATE),
+    "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
+    "timeout": ProblemType("A service did not respond in time.", CHECK_OUTCOME),
+    "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
+    "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),
+    "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", DO_NOT_RETRY),
+    "unavailable": ProblemType("A dependency is temporarily unavailable.", RETRY),
+    "version-conflict": ProblemType("A concurrent request changed the same order.", RETRY),
+}
+
+# Mirrors how `libs/dockyard/grpc/errors.py` treats a status without error details. Any other status is in doubt.
+_GRPC_ADVICE: Mapping[grpc.StatusCode, ErrorHandlingAdvice] = {
+    grpc.StatusCode.INVALID_ARGUMENT: FIX_REQUEST,
+    grpc.StatusCode.NOT_FOUND: CHECK_URL,
+    grpc.StatusCode.PERMISSION_DENIED: DO_NOT_RETRY,
+    grpc.StatusCode.UNAUTHENTICATED: DO_NOT_RETRY,
+    grpc.StatusCode.UNIMPLEMENTED: FIX_REQUEST,
+}
+_GRPC_PROBLEMS: Mapping[str, ProblemType] = {
+    f"grpc-{code.name.lower().replace('_', '-')}": ProblemType(
+        f"A gRPC call to another service failed with {code.name} and no error details.",
+        _GRPC_ADVICE.get(code, CHECK_OUTCOME),
+    )
+    for code in grpc.StatusCode
+    if code is not grpc.StatusCode.OK
+}
+
+PROBLEM_TYPES: Mapping[str, ProblemType] = {
+    **_REQUEST_PROBLEMS,
+    **_STATE_PROBLEMS,
+    **_ORDER_PROBLEMS,
+    **_INVENTORY_AND_SHIPPING_PROBLEMS,
+    **_PAYMENT_PROBLEMS,
+    **_ADMIN_PROBLEMS,
+    **_INFRASTRUCTURE_PROBLEMS,
+    **_GRPC_PROBLEMS,
+}

@@ -1,0 +1,134 @@
+"""The HTTP server: stock uvicorn, running in the service's event loop beside gRPC (ADR 36)."""
+
+import asyncio
+import signal
+import socket
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+import uvicorn
+from starlette.middleware.cors import CORSMiddleware
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from dockyard.errors import StartupError
+from dockyard.http.limits import MAX_HEADER_BYTES, RequestLimitsMiddleware
+from dockyard.runtime.certificates import CertificateStore
+from dockyard.runtime.sockets import HTTP_BACKLOG
+
+# Longer than the 60 seconds of common load balancers, so that they close an idle connection first.
+KEEP_ALIVE_SECONDS = 75
+STARTUP_POLL_INTERVAL_SECONDS = 0.002
+
+
+@dataclass(frozen=True, slots=True)
+class HttpServerOptions:
+    """The timeout, proxy, CORS and TLS options of one uvicorn HTTP server.
+
+    Attributes:
+        drain_seconds: How long a stopping server waits for requests in flight.
+        body_timeout_seconds: How long a client may take to send a request body.
+        parser: uvicorn's HTTP implementation. `httptools` is faster but does not limit the size of headers.
+        root_path: The path prefix that a proxy strips, such as `/shop`.
+        forwarded_allow_ips: Comma-separated proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are trusted.
+        cors_origins: Origins that may call the API from a browser. Empty disables CORS.
+        certificates: Enables mutual TLS.
+    """
+
+    drain_seconds: float = 10.0
+    body_timeout_seconds: float = 30.0
+    parser: Literal["h11", "httptools"] = "h11"
+    root_path: str = ""
+    forwarded_allow_ips: str = "127.0.0.1"
+    cors_origins: Sequence[str] = ()
+    certificates: CertificateStore | None = None
+
+
+class HttpServer:
+    """A uvicorn server for one application on a socket that is already bound."""
+
+    def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpServerOptions) -> None:
+        app = RequestLimitsMiddleware(app, options.body_timeout_seconds)
+        if options.cors_origins:
+            # Around the whole application, so that a browser can read error responses too.
+            app = CORSMiddleware(
+                app, options.cors_origins, allow_methods=["*"], allow_headers=["*"], expose_headers=["*"]
+            )
+        self._keep_alive = _DisableKeepAliveMiddleware(app)
+        self._listener = listener
+        self._server = uvicorn.Server(_build_config(self._keep_alive, options))
+        self._stopped = asyncio.Event()
+
+    async def start(self, group: asyncio.TaskGroup) -> None:
+        """Start the HTTP server as a task of `group`, keeping the process's own signal handlers."""
+        handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+        group.create_task(self._serve())
+        await asyncio.sleep(0)
+        # uvicorn has now installed signal handlers that stop it at once. The process decides when to stop instead.
+        for number, handler in handlers.items():
+            if signal.getsignal(number) is not handler:
+                signal.signal(number, handler)
+
+    async def wait_until_started(self) -> None:
+        """Wait until the HTTP server has started and accepts requests.
+
+        Raises:
+            StartupError: If the application's lifespan failed.
+        """
+        while not self._server.started:
+            if self._stopped.is_set():
+                raise StartupError("the application's lifespan failed at startup; the log has the error")
+            await asyncio.sleep(STARTUP_POLL_INTERVAL_SECONDS)
+
+    def disable_keep_alive(self) -> None:
+        """Close each HTTP connection after its next response, so that clients reconnect to another process."""
+        self._keep_alive.enabled = False
+
+    async def stop(self) -> None:
+        """Stop accepting connections, wait for requests in flight, and end the application's lifespan."""
+        self._server.should_exit = True
+        await self._stopped.wait()
+
+    async def _serve(self) -> None:
+        try:
+            await self._server.serve(sockets=[self._listener])
+        except SystemExit:  # uvicorn reports a failed lifespan this way.
+            self._listener.close()
+        finally:
+            self._stopped.set()
+
+
+def _build_config(app: ASGIApp, options: HttpServerOptions) -> uvicorn.Config:
+    certificates = options.certificates
+    return uvicorn.Config(
+        app,
+        http=options.parser,
+        h11_max_incomplete_event_size=MAX_HEADER_BYTES,
+        ws="none",
+        lifespan="on",
+        backlog=HTTP_BACKLOG,
+        log_config=None,
+        access_log=False,
+        server_header=False,
+        root_path=options.root_path,
+        forwarded_allow_ips=options.forwarded_allow_ips,
+        timeout_keep_alive=KEEP_ALIVE_SECONDS,
+        timeout_graceful_shutdown=max(int(options.drain_seconds), 1),
+        ssl_context_factory=(lambda *_: certificates.for_http_server()) if certificates else None,
+    )
+
+
+class _DisableKeepAliveMiddleware:
+    """ASGI middleware that adds `Connection: close` to every response while `enabled` is false."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+        self.enabled = True
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_with_header(message: Message) -> None:
+            if not self.enabled and message["type"] == "http.response.start":
+                message = {**message, "headers": [*message.get("headers", ()), (b"connection", b"close")]}
+            await send(message)
+
+        await self._app(scope, receive, send_with_header)

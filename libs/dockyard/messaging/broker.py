@@ -1,0 +1,101 @@
+"""The publisher and subscriber interfaces that a message broker adapter implements.
+
+The broker is only a transport and may lose any of its data; the outbox is the source of truth (ADR 4). An event's
+number is its position in its stream. The broker retains a contiguous range of each stream, so a gap means data loss. A
+new adapter must pass `tests/conformance/test_broker.py`.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerStreamInfo:
+    """A snapshot of one stream at the message broker: its retained events and its consumer group offsets.
+
+    Attributes:
+        writer: ID of the outbox that publishes to the stream.
+        first: Number of the oldest retained event, or `last + 1` if the stream is empty.
+        last: Number of the newest event ever published, even if it is no longer retained.
+        count: Number of retained events.
+        last_event_id: ID of the event numbered `last`, or "" if it is no longer retained.
+        group_offsets: The offset that each consumer group has committed.
+    """
+
+    writer: str
+    first: int
+    last: int
+    count: int
+    last_event_id: str
+    group_offsets: Mapping[str, int]
+
+    def is_intact(self, writer: str, after: int, upto: int) -> bool:
+        """Return whether a broker stream belongs to the outbox `writer` and still has every event that it should.
+
+        The stream must retain all events after number `after`, without a gap, and end at or before number `upto`.
+        """
+        return (
+            self.writer == writer
+            and self.first <= after + 1 <= self.last + 1 <= upto + 1
+            and self.count == self.last - self.first + 1
+        )
+
+
+class BrokerPublisher(Protocol):
+    """The message broker operations that the outbox relay uses to publish events.
+
+    Every method raises `UnavailableError` if the broker is unreachable or rejects the command. The command may still
+    have taken effect.
+    """
+
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
+        """Return a snapshot of each of the given broker streams, omitting streams that do not exist."""
+        ...
+
+    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+        """Replace a broker stream and its consumer offsets with an empty stream owned by the outbox `writer`.
+
+        The next event published to the stream has the number `after + 1`.
+        """
+        ...
+
+    async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
+        """Append a batch of events to each broker stream whose last event has the expected sequence number.
+
+        Args:
+            batches: Maps each stream to its expected last number and the events that follow it. A batch is appended
+                completely or not at all.
+
+        Returns:
+            The last number of each stream after the call, or -1 for a stream that does not exist.
+        """
+        ...
+
+    async def trim(self, offsets: Mapping[str, int]) -> None:
+        """Allow the broker to delete each stream's events up to an offset that all consumer groups have passed."""
+        ...
+
+
+class BrokerSubscriber(Protocol):
+    """The message broker operations that a consumer uses to read events and commit offsets.
+
+    Every method raises `UnavailableError` if the broker is unreachable or rejects the command.
+    """
+
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
+        """Read from the broker up to `count` events per stream, starting after each stream's offset in `after`.
+
+        Waits up to `timeout_seconds` for the first event. Each stream's events are in order, but have gaps if the
+        broker has lost data.
+        """
+        ...
+
+    async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
+        """Report a consumer group's offsets to the broker, and return up to where each stream may have been deleted.
+
+        The offsets must already be durable in the consumer's database.
+        """
+        ...

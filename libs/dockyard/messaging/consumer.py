@@ -1,0 +1,327 @@
+"""The idempotent event consumer, which applies each batch of events in one database transaction.
+
+The consumer group's offsets (the inbox) are updated in the same transaction as the handler's changes. Each event
+therefore takes effect once, despite duplicate deliveries and concurrent replicas. Events are not acknowledged
+individually: offsets are committed to the broker periodically, so that old events can be purged. See docs/patterns.md.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.db.errors import translate_errors
+from dockyard.messaging.broker import BrokerSubscriber
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
+from dockyard.messaging.redelivery import AfterCommit, MessageHandler, RedeliveryWorker
+from dockyard.messaging.retry_queue import RetryQueue
+from dockyard.messaging.stream_partitioning import subscribed_streams, topic_of
+from dockyard.messaging.topics import subscribed_topics
+from dockyard.messaging.tracing import process_spans
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.retry_loop import retry_forever
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.logs import get_logger
+
+# Maximum number of messages per stream in one transaction. A group reads up to sixteen streams.
+BATCH_SIZE_MAX = 50
+# Timeout of a blocking read. The read returns as soon as a message arrives.
+READ_TIMEOUT_SECONDS = 10.0
+# How often changed offsets are committed to the broker, and how often all are, in case the broker has lost them.
+OFFSET_COMMIT_INTERVAL_SECONDS = 0.5
+OFFSET_RESYNC_INTERVAL_SECONDS = 2.0
+# Delay after a gap in a stream is detected, which gives the relay time to republish the missing events.
+GAP_RETRY_DELAY_SECONDS = 0.2
+# Backoff of a replica that lost a batch to another replica of its group. Without it, every replica would read and try
+# to claim every message. If the active replica dies, another one takes over after this delay.
+CONFLICT_BACKOFF_SECONDS = 1.0
+# How long a batch waits for a row lock before it is deferred. The whole group is blocked during this wait.
+LOCK_TIMEOUT_MS = 1000
+
+log = get_logger(__name__)
+
+
+def consumer_failpoints(group: str) -> tuple[str, ...]:
+    """Return the names of the test crash points just before and after a consumer group's database commit."""
+    return (f"consumer.before-commit:{group}", f"consumer.after-commit:{group}")
+
+
+class Consumer:
+    """One replica of a consumer group, which reads events from the broker and passes them to a handler.
+
+    A group may have any number of replicas. If the handler fails, the batch is deferred to the `RedeliveryWorker` and
+    the group continues with the next events.
+
+    Args:
+        database: The database that holds the inbox and the handler's tables.
+        broker: The broker to read from.
+        group: Name of the consumer group, as declared in `dockyard.messaging.topics`.
+        apply: The handler. It runs inside the transaction that advances the offsets.
+        clock: The clock for intervals and backoff.
+        accepts: A filter. Events for which it returns False are skipped.
+        inbox_factory: Creates the group's inbox on a connection.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        broker: BrokerSubscriber,
+        group: str,
+        apply: MessageHandler,
+        clock: Clock,
+        *,
+        accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
+        inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
+    ) -> None:
+        declare(*consumer_failpoints(group))
+        self.task_name = f"Consumer {group}"
+        self._database = database
+        self._broker = broker
+        self._group = group
+        self._streams = subscribed_streams(group)
+        for topic in subscribed_topics(group):
+            metrics.EVENTS_CONSUMED.labels(group, topic)
+        self._apply = apply
+        self._clock = clock
+        self._accepts = accepts
+        self._inbox_factory = inbox_factory
+        self.redelivery = RedeliveryWorker(database, group, self._run_handler, clock)
+        # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
+        self._read_offsets: dict[str, int] | None = None
+        # The group's offsets when they were last loaded from the database.
+        self._loaded_offsets: dict[str, int] = {}
+        # The offsets last saved in the database and at the broker, and the times of the next commit and resync.
+        self._stored_offsets: dict[str, int] = {}
+        self._broker_offsets: dict[str, int] = {}
+        self._next_commit_at = self._next_resync_at = 0.0
+
+    async def run(self) -> None:
+        """Consume events from the broker and retry messages that failed earlier, until the task is cancelled."""
+        log_fields = {"group": self._group}
+        async with asyncio.TaskGroup() as group:
+            group.create_task(retry_forever(self._run_once, self._clock, "consuming", log_fields))
+            group.create_task(retry_forever(self.redelivery.run_once, self._clock, "retrying messages", log_fields))
+
+    async def _run_once(self) -> None:
+        await self.step(READ_TIMEOUT_SECONDS)
+        # Back off after a conflict, unless this replica has advanced the offsets since it loaded them. Competing
+        # replicas thus never all sleep at once.
+        if self._read_offsets is None and self._stored_offsets == self._loaded_offsets:
+            await self._clock.sleep(CONFLICT_BACKOFF_SECONDS)
+
+    async def step(self, timeout_seconds: float) -> int:
+        """Read one batch of events from the broker, apply it, and return the number of events read.
+
+        A batch that fails is deferred to the retry queue. Events after a gap in their stream are not applied or
+        counted, and are read again later. The offsets are committed to the broker when that is due.
+
+        Raises:
+            UnavailableError: If the database or the broker is unavailable.
+            InDoubtError: If the outcome of a commit is unknown. The call is safe to retry.
+        """
+        offsets, self._read_offsets = self._read_offsets or await self._load_offsets(), None
+        if offsets != self._broker_offsets:
+            timeout_seconds = min(timeout_seconds, max(0.0, self._next_commit_at - self._clock.monotonic()))
+        deliveries = await self._broker.read(offsets, BATCH_SIZE_MAX, timeout_seconds)
+        ready, gaps = split_at_gaps(offsets, deliveries)
+        accepted = [delivery for delivery in ready if self._accepts(delivery)]
+        if accepted and not await self._process(accepted):
+            return len(ready)
+        self._stored_offsets |= {delivery.stream: delivery.number for delivery in accepted}
+        offsets |= {delivery.stream: delivery.number for delivery in ready}
+        if gaps or self._clock.monotonic() >= self._next_commit_at:
+            idle_streams = offsets.keys() - {delivery.stream for delivery in deliveries}
+            if not await self._commit_offsets(offsets, {**dict.fromkeys(idle_streams), **gaps}):
+                return len(ready)
+        self._read_offsets = offsets
+        return len(ready)
+
+    async def _load_offsets(self) -> dict[str, int]:
+        async with self._database.read() as connection:
+            offsets = await self._inbox_factory(connection, self._group).load_offsets(self._streams)
+        self._stored_offsets, self._loaded_offsets = dict(offsets), dict(offsets)
+        return offsets
+
+    async def _process(self, deliveries: Sequence[DeliveredEvent]) -> bool:
+        """Run the handler on received messages or queue them for retry; return False if another replica was first."""
+        try:
+            with process_spans(self._group, deliveries) as traced:
+                try:
+                    await self._apply_batch(traced)
+                except AlreadyConsumedError:
+                    raise
+                except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
+                    # If the database is unavailable this fails too, and the same messages are read again.
+                    self._log_deferral(traced, error)
+                    await self._defer(traced, _format_error(error))
+        except AlreadyConsumedError:
+            return False
+        return True
+
+    async def _apply_batch(self, deliveries: Sequence[DeliveredEvent]) -> None:
+        """Mark received messages as consumed, and handle them or queue them for retry, in one database transaction.
+
+        Raises:
+            AlreadyConsumedError: If another replica has claimed any of them first.
+        """
+        async with self._database.transaction() as connection:
+            await self._inbox_factory(connection, self._group).claim(deliveries, self._stored_offsets, LOCK_TIMEOUT_MS)
+            after_commit = await self._apply_or_defer(connection, deliveries)
+            failpoint(f"consumer.before-commit:{self._group}")
+        failpoint(f"consumer.after-commit:{self._group}")
+        after_commit()
+
+    async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
+        """Run the message handler in a savepoint, and move the messages to the retry queue if it fails.
+
+        The transaction keeps its claim, so a replica that waits for the claim does not repeat the failing batch.
+        """
+        try:
+            with translate_errors(self._database.name):
+                async with connection.savepoint():
+                    return await self._apply_claimed(connection, deliveries)
+        except Exception as error:  # noqa: BLE001  (as in `_process`)
+            self._log_deferral(deliveries, error)
+            await RetryQueue(connection, self._group).add(deliveries, _format_error(error))
+            return self.redelivery.wake
+
+    async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
+        """Run the handler on messages just marked as consumed, and return the callback to run after the commit.
+
+        A message is queued for retry instead if an earlier one with the same subject (ordering key) is still queued.
+        """
+        retry_queue = RetryQueue(connection, self._group)
+        blocked_subjects = await retry_queue.find_blocked_subjects({delivery.subject for delivery in deliveries})
+        deferred = [delivery for delivery in deliveries if delivery.subject in blocked_subjects]
+        await retry_queue.add(deferred, "blocked by an earlier deferred message with the same subject")
+        ready = [delivery for delivery in deliveries if delivery.subject not in blocked_subjects]
+        on_applied = await self._run_handler(connection, ready) if ready else None
+
+        def after_commit() -> None:
+            if deferred:
+                self.redelivery.wake()
+            if on_applied is not None:
+                on_applied()
+
+        return after_commit
+
+    def _log_deferral(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> None:
+        extra = {"group": self._group, "messages": len(deliveries), "error": repr(error)}
+        log.info("consumer deferred a failed batch", extra=extra)
+        for delivery in deliveries:
+            delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
+
+    async def _defer(self, deliveries: Sequence[DeliveredEvent], error: str) -> None:
+        """Mark failed messages as consumed and add them to the retry queue, in a new database transaction.
+
+        Raises:
+            AlreadyConsumedError: If another replica has claimed any of them first.
+        """
+        async with self._database.transaction() as connection:
+            await self._inbox_factory(connection, self._group).claim(deliveries, self._stored_offsets, LOCK_TIMEOUT_MS)
+            await RetryQueue(connection, self._group).add(deliveries, error)
+        self.redelivery.wake()
+
+    async def _run_handler(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
+        return partial(self._on_committed, deliveries, await self._apply(connection, deliveries))
+
+    def _on_committed(self, deliveries: Sequence[DeliveredEvent], after_commit: AfterCommit | None) -> None:
+        for topic, count in Counter(delivery.topic for delivery in deliveries).items():
+            metrics.EVENTS_CONSUMED.labels(self._group, topic).inc(count)
+        if after_commit is not None:
+            after_commit()
+
+    async def _commit_offsets(self, offsets: dict[str, int], missing: Mapping[str, int | None]) -> bool:
+        """Save the consumer group's offsets in the database, then commit them to the broker.
+
+        In this order, the broker never trims an event that the group still needs.
+
+        Args:
+            offsets: The offsets read so far. Advanced in place past events that are already trimmed.
+            missing: The streams whose next event did not arrive, each with the number that arrived instead, or None if
+                the stream was idle. If the next event has been trimmed, it is skipped.
+
+        Returns:
+            False if the stored offsets have changed: another replica advanced them, or the database was restored.
+        """
+        now = self._clock.monotonic()
+        if now >= self._next_resync_at:
+            async with self._database.read() as connection:
+                if not await self._inbox_factory(connection, self._group).has_offsets(self._stored_offsets):
+                    return False
+            self._broker_offsets, self._next_resync_at = {}, now + OFFSET_RESYNC_INTERVAL_SECONDS
+        changed = {
+            stream: number
+            for stream, number in offsets.items()
+            if number != self._broker_offsets.get(stream) or missing.get(stream)
+        }
+        if unsaved := {stream: number for stream, number in offsets.items() if number > self._stored_offsets[stream]}:
+            async with self._database.transaction() as connection:
+                inbox = self._inbox_factory(connection, self._group)
+                if not await inbox.has_offsets({stream: self._stored_offsets[stream] for stream in unsaved}):
+                    return False
+                await inbox.advance_offsets(unsaved)
+            self._stored_offsets |= unsaved
+        trimmed = await self._broker.commit_offsets(self._group, changed)
+        for stream, next_number in missing.items():
+            lost_upto = trimmed.get(stream, 0) if next_number is None else min(trimmed.get(stream, 0), next_number - 1)
+            if lost_upto > offsets[stream]:
+                if not await self._skip_trimmed(stream, offsets[stream], lost_upto):
+                    return False
+                offsets[stream] = self._stored_offsets[stream] = lost_upto
+        if any(
+            next_number is not None and next_number > offsets[stream] + 1 for stream, next_number in missing.items()
+        ):
+            await self._clock.sleep(GAP_RETRY_DELAY_SECONDS)
+        self._broker_offsets, self._next_commit_at = dict(offsets), now + OFFSET_COMMIT_INTERVAL_SECONDS
+        return True
+
+    async def _skip_trimmed(self, stream: str, after: int, upto: int) -> bool:
+        """Move a consumer group's offset past events that the broker deleted, or return False if it has moved.
+
+        A new consumer group simply starts at the oldest retained event. An existing group had consumed these events and
+        lost the results in a database restore, so a dead letter is recorded to alert an operator.
+        """
+        async with self._database.transaction() as connection:
+            if not await self._inbox_factory(connection, self._group).skip(stream, after, upto):
+                return False
+            if after == 0:
+                return True
+            error = (
+                f"messages {after + 1} to {upto} of {stream} were purged and cannot be redelivered; "
+                "check whether this database was restored from a backup"
+            )
+            placeholder = DeliveredEvent("", topic_of(stream), "", "", stream, "", "", b"", stream, upto)
+            await RetryQueue(connection, self._group).add([placeholder], error, dead_lettered=True)
+        log.error(
+            "consumer skipped purged messages",
+            extra={"group": self._group, "stream": stream, "after": after, "upto": upto},
+        )
+        return True
+
+
+def _format_error(error: Exception) -> str:
+    return f"{type(error).__name__}: {error}"
+
+
+def split_at_gaps(
+    offsets: Mapping[str, int], deliveries: Sequence[DeliveredEvent]
+) -> tuple[list[DeliveredEvent], dict[str, int]]:
+    """Split received events into those that continue their stream's numbering, and the first number after each gap.
+
+    An entry without an ID was not published by the relay and counts as a gap.
+    """
+    last_numbers = dict(offsets)
+    ready: list[DeliveredEvent] = []
+    gaps: dict[str, int] = {}
+    for delivery in deliveries:
+        if delivery.id and delivery.number == last_numbers[delivery.stream] + 1:
+            last_numbers[delivery.stream] = delivery.number
+            ready.append(delivery)
+        elif delivery.number > last_numbers[delivery.stream]:
+            gaps.setdefault(delivery.stream, delivery.number + (not delivery.id))
+    return ready, gaps

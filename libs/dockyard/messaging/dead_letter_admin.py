@@ -1,0 +1,114 @@
+"""Admin operations on the dead letter queue: list messages, and retry or skip dead letters.
+
+Every action is recorded with its operator, its justification and a copy of the message. See docs/patterns.md.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
+
+from dockyard.db.database import Database
+from dockyard.errors import InvalidRequestError, NotFoundError
+from dockyard.messaging.dead_letter_types import (
+    DEAD_LETTERED,
+    DEFERRED,
+    DeadLetterAuditEntry,
+    DeferredMessage,
+    OperatorAuditInfo,
+)
+
+_ROW_ID = bindparam("message_id", type_=BigInteger)
+_AUDIT_PARAMS = [bindparam(name, type_=Text) for name in ("action_type", "operator", "justification", "evidence")]
+
+SELECT_PAGE = text(
+    """
+    SELECT message_id::text, consumer_group, subject, type, event_id,
+           CASE WHEN parked THEN 'dead-lettered' ELSE 'deferred' END,
+           error, failures, deferred_at, extract(epoch FROM now() - deferred_at)::float8
+      FROM deferred_messages WHERE message_id > :after AND parked = ANY(:parked) ORDER BY message_id LIMIT :limit
+    """
+).bindparams(bindparam("after", type_=BigInteger), bindparam("limit", type_=Integer))
+
+# Only the first message of a subject can be a dead letter. Later messages stay queued behind it, in order.
+_RECORD_ACTION = """
+    INSERT INTO message_actions (action_type, operator, justification, evidence, message, data)
+    SELECT :action_type, :operator, :justification, :evidence, to_jsonb(done) - 'data', done.data FROM done
+    RETURNING action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
+              message->>'type', operator, justification, evidence, at
+"""
+RETRY = text(
+    f"""
+    WITH done AS (
+        UPDATE deferred_messages SET parked = false, failures = 0 WHERE message_id = :message_id AND parked RETURNING *)
+    {_RECORD_ACTION}
+    """  # noqa: S608  (a constant)
+).bindparams(_ROW_ID, *_AUDIT_PARAMS)
+SKIP = text(
+    f"""
+    WITH done AS (DELETE FROM deferred_messages WHERE message_id = :message_id AND parked RETURNING *)
+    {_RECORD_ACTION}
+    """  # noqa: S608  (a constant)
+).bindparams(_ROW_ID, *_AUDIT_PARAMS)
+SELECT_ACTIONS = text(
+    """
+    SELECT action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
+           message->>'type', operator, justification, evidence, at
+      FROM message_actions WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
+    """
+).bindparams(bindparam("before", type_=BigInteger), bindparam("limit", type_=Integer))
+ID_MAX = 2**63 - 1
+
+
+class PostgresDeadLetterAdmin:
+    """The operator's actions on one service's failed messages (list, retry, skip), stored in PostgreSQL."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
+        """Return a page of failed messages (awaiting retry or dead-lettered), oldest first, optionally by state."""
+        parked = {DEAD_LETTERED: [True], DEFERRED: [False]}.get(state, [True, False])
+        params = {"after": _parse_id(after or "0"), "parked": parked, "limit": limit}
+        return [DeferredMessage(*row) for row in await self._fetch_rows(SELECT_PAGE, params)]
+
+    async def list_actions(self, limit: int, before: str) -> Sequence[DeadLetterAuditEntry]:
+        """Return a page of the actions that operators have taken on dead letters, newest first."""
+        params = {"before": _parse_id(before or str(ID_MAX)), "limit": limit}
+        return [DeadLetterAuditEntry(*row) for row in await self._fetch_rows(SELECT_ACTIONS, params)]
+
+    async def retry(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
+        """Requeue a dead letter with its failure count reset, and record the operator's action."""
+        return await self._apply_action(RETRY, "retry", message_id, audit_info)
+
+    async def skip(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
+        """Remove a dead letter from the queue without applying it, and record the operator's action."""
+        if not audit_info.evidence.strip():
+            raise InvalidRequestError("evidence is required to skip a message: explain why no data is lost")
+        return await self._apply_action(SKIP, "skip", message_id, audit_info)
+
+    async def _apply_action(
+        self, statement: TextClause, action_type: str, message_id: str, audit: OperatorAuditInfo
+    ) -> DeadLetterAuditEntry:
+        params = {
+            "message_id": _parse_id(message_id),
+            "action_type": action_type,
+            "operator": audit.operator,
+            "justification": audit.justification,
+            "evidence": audit.evidence,
+        }
+        rows = await self._fetch_rows(statement, params)
+        if not rows:
+            raise NotFoundError(f"no dead letter has the id {message_id}")
+        return DeadLetterAuditEntry(*rows[0])
+
+    async def _fetch_rows(self, statement: TextClause, params: Mapping[str, object]) -> Sequence[Any]:
+        async with self._database.read() as connection:
+            return await connection.execute(statement, params)
+
+
+def _parse_id(value: str) -> int:
+    """Parse a decimal row ID, or raise `InvalidRequestError` if it is malformed or out of range."""
+    if not (value.isascii() and value.isdecimal() and int(value) <= ID_MAX):
+        raise InvalidRequestError(f"{value[:40]!r} is not a valid message id")
+    return int(value)

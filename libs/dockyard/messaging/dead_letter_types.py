@@ -1,0 +1,133 @@
+"""The admin interface for inspecting, retrying and skipping a service's dead letters (failed broker messages).
+
+A deferred message has been consumed but not yet applied. A dead letter is a deferred message that is no longer retried
+automatically and needs an operator. See docs/patterns.md.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Protocol
+
+from dockyard.errors import InvalidRequestError
+from dockyard.validation import validate_field
+
+DEAD_LETTERED, DEFERRED = "dead-lettered", "deferred"
+# Ids come from a 64-bit sequence.
+ID_DIGITS_MAX = 18
+
+
+@dataclass(frozen=True, slots=True)
+class DeferredMessage:
+    """A broker message that a consumer has received but not yet applied, as listed for operators.
+
+    Attributes:
+        subject: The ordering key. Messages with the same subject are applied in order.
+        state: "dead-lettered" if the message needs an operator. "deferred" if it will be retried or is queued behind
+            another message.
+        error: The error of the last failed attempt.
+        failures: The number of failed attempts.
+        since: The time at which the message was deferred.
+    """
+
+    message_id: str
+    consumer_group: str
+    subject: str
+    type: str
+    event_id: str
+    state: str
+    error: str
+    failures: int
+    since: datetime
+    age_seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class DeadLetterAuditEntry:
+    """An audit log entry that records an operator's retry or skip of a dead letter."""
+
+    action_id: str
+    action_type: str
+    message_id: str
+    consumer_group: str
+    subject: str
+    type: str
+    operator: str
+    justification: str
+    evidence: str
+    at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorAuditInfo:
+    """The operator's name, justification and evidence for the audit log when a dead letter is retried or skipped.
+
+    The evidence shows that skipping the message loses nothing. A retry needs none.
+
+    Raises:
+        InvalidRequestError: If a field violates its length or pattern constraint.
+    """
+
+    operator: str
+    justification: str
+    evidence: str = ""
+
+    def __post_init__(self) -> None:
+        validate_field("operator", self.operator)
+        validate_field("justification", self.justification)
+        if self.evidence:
+            validate_field("evidence", self.evidence)
+
+
+class DeadLetterAdmin(Protocol):
+    """The operations with which an operator lists, retries and skips a service's dead letters."""
+
+    async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
+        """Return a page of the broker messages that await a retry or are dead-lettered, oldest first.
+
+        Args:
+            state: The state to filter by, or "" for both.
+            limit: The page size.
+            after: The id of the last message of the previous page, or "" for the first page.
+        """
+        ...
+
+    async def retry(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
+        """Schedule a dead letter for another attempt, and return the audit log entry.
+
+        Raises:
+            NotFoundError: If there is no dead letter with this id.
+        """
+        ...
+
+    async def skip(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
+        """Discard a dead letter without applying it, and return the audit log entry.
+
+        Raises:
+            NotFoundError: If there is no dead letter with this id.
+            InvalidRequestError: If `audit_info` has no evidence.
+        """
+        ...
+
+    async def list_actions(self, limit: int, before: str) -> Sequence[DeadLetterAuditEntry]:
+        """Return a page of the audit log of operators' retries and skips of dead letters, newest first.
+
+        `before` is the id of the last action of the previous page, or "" for the first page.
+        """
+        ...
+
+
+def is_numeric_id(text: str) -> bool:
+    """Return whether a string has the form of a dead letter id or audit entry id: at most 18 ASCII digits."""
+    return text.isascii() and text.isdecimal() and len(text) <= ID_DIGITS_MAX
+
+
+def validate_state(state: str) -> str:
+    """Validate the `state` filter of a request to list unapplied broker messages, and return it unchanged.
+
+    Raises:
+        InvalidRequestError: If the filter is not "dead-lettered", "deferred" or empty.
+    """
+    if state not in {"", DEAD_LETTERED, DEFERRED}:
+        raise InvalidRequestError(f"state must be {DEAD_LETTERED}, {DEFERRED} or empty, not {state[:40]!r}")
+    return state

@@ -1,0 +1,117 @@
+"""The inbox of the idempotent consumer: each consumer group's stream offsets, stored in its own database.
+
+An offset is updated in the same transaction as the handler's changes and never expires. Any replica can therefore
+recognize a duplicate delivery, however late it arrives. See docs/patterns.md.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from sqlalchemy import Text, bindparam, text
+
+from dockyard.db.batch_sql import bigint_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.messaging.event_envelopes import DeliveredEvent
+
+_GROUP = bindparam("consumer_group", type_=Text)
+
+INSERT_MISSING_OFFSETS = text(
+    """
+    INSERT INTO inbox (consumer_group, stream)
+    SELECT :consumer_group, stream FROM unnest(:streams) AS new (stream) ORDER BY stream COLLATE "C"
+    ON CONFLICT DO NOTHING
+    """
+).bindparams(_GROUP, *text_arrays("streams"))
+SELECT_OFFSETS = text(
+    "SELECT stream, number FROM inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)"
+).bindparams(_GROUP, *text_arrays("streams"))
+
+# Advances each stream's offset only if it has the expected value. It differs if another replica has consumed the
+# messages or the database was restored. The rows stay locked until commit, so a competing replica waits and then finds
+# the offsets changed. Rows are locked in sorted order to prevent deadlocks.
+#
+# Also shortens the transaction's lock timeout, because the rest of the group waits for this transaction.
+CLAIM = text(
+    """
+    WITH locked AS (
+        SELECT stream FROM inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)
+         ORDER BY stream FOR UPDATE)
+    UPDATE inbox SET number = read.upto
+      FROM unnest(:streams, :expected, :uptos) AS read (stream, expected, upto) JOIN locked USING (stream)
+     WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number = read.expected
+    RETURNING inbox.stream, set_config('lock_timeout', :lock_timeout_ms, true)
+    """
+).bindparams(
+    _GROUP, bindparam("lock_timeout_ms", type_=Text), *text_arrays("streams"), *bigint_arrays("expected", "uptos")
+)
+
+# An offset never decreases.
+ADVANCE_OFFSETS = text(
+    """
+    UPDATE inbox SET number = read.upto FROM unnest(:streams, :uptos) AS read (stream, upto)
+     WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number < read.upto
+    """
+).bindparams(_GROUP, *text_arrays("streams"), *bigint_arrays("uptos"))
+
+SKIP = text(
+    "UPDATE inbox SET number = :upto WHERE consumer_group = :consumer_group AND stream = :stream AND number = :after"
+)
+
+
+class AlreadyConsumedError(Exception):
+    """Error raised when another replica of the consumer group has consumed the messages first."""
+
+
+class Inbox:
+    """An idempotent consumer's record of how far its group has read each broker stream, kept in the database."""
+
+    def __init__(self, connection: Connection, group: str) -> None:
+        self._connection = connection
+        self._group = group
+
+    async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
+        """Return how far the consumer group has read each broker stream, creating missing offsets at 0."""
+        await self._connection.execute(INSERT_MISSING_OFFSETS, {"consumer_group": self._group, "streams": streams})
+        return await self._select_offsets(streams)
+
+    async def _select_offsets(self, streams: Sequence[str]) -> dict[str, int]:
+        rows = await self._connection.execute(SELECT_OFFSETS, {"consumer_group": self._group, "streams": streams})
+        return dict(rows)
+
+    async def has_offsets(self, expected: Mapping[str, int]) -> bool:
+        """Return whether the consumer group's offsets in the database equal `expected` for each stream listed there."""
+        return await self._select_offsets(list(expected)) == expected
+
+    async def claim(
+        self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int], lock_timeout_ms: int
+    ) -> None:
+        """Mark messages as consumed by advancing the consumer group's offsets past them, and lock the offset rows.
+
+        Also sets the lock timeout for the rest of the transaction.
+
+        Raises:
+            AlreadyConsumedError: If a stored offset differs from `expected`. The caller must roll back.
+        """
+        new_offsets = {delivery.stream: delivery.number for delivery in deliveries}
+        params = {
+            "consumer_group": self._group,
+            "streams": list(new_offsets),
+            "expected": [expected[stream] for stream in new_offsets],
+            "uptos": list(new_offsets.values()),
+            "lock_timeout_ms": str(lock_timeout_ms),
+        }
+        if len(await self._connection.execute(CLAIM, params)) < len(new_offsets):
+            raise AlreadyConsumedError
+
+    async def skip(self, stream: str, after: int, upto: int) -> bool:
+        """Move the consumer group's offset in a broker stream past lost events, from `after` to `upto`.
+
+        Returns False, and changes nothing, if the stored offset is not `after`.
+        """
+        params = {"consumer_group": self._group, "stream": stream, "after": after, "upto": upto}
+        return await self._connection.count(SKIP, params) == 1
+
+    async def advance_offsets(self, offsets: Mapping[str, int]) -> None:
+        """Advance the consumer group's offsets in the database to `offsets`, never moving one backwards."""
+        if offsets:
+            params = {"consumer_group": self._group, "streams": list(offsets), "uptos": list(offsets.values())}
+            await self._connection.execute(ADVANCE_OFFSETS, params)

@@ -1,0 +1,180 @@
+"""Redelivery of messages that a consumer failed to handle, with exponential backoff and a dead letter queue.
+
+Retries run in the background, so a failing message does not block its consumer group. See docs/patterns.md.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.retry_queue import RetryQueue
+from dockyard.messaging.tracing import process_spans
+from dockyard.runtime import lag_registry
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+
+# Number of non-transient failures after which a message becomes a dead letter.
+FAILURES_MAX = 5
+# The delay after a message's first failure, which doubles with each attempt, and its upper limit.
+RETRY_DELAY_SECONDS, RETRY_DELAY_SECONDS_MAX = 0.1, 5.0
+# Lock timeouts for a batch, and for each message after its batch has failed. The second is short because those messages
+# are retried one after another.
+LOCK_TIMEOUT_MS, SHORT_LOCK_TIMEOUT_MS = 2000, 50
+# How often an idle worker polls for messages that another replica deferred or an operator requeued.
+POLL_INTERVAL_SECONDS = 2.0
+BATCH_SIZE_MAX = 100
+# Retry state that is overdue by this long is dropped: another replica has processed the message.
+RETRY_STATE_TTL_SECONDS = 60.0
+
+AfterCommit = Callable[[], None]
+# Applies the deliveries on the connection, and optionally returns a callback to run after the commit.
+MessageHandler = Callable[[Connection, Sequence[DeliveredEvent]], Awaitable[AfterCommit | None]]
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class RetryState:
+    """The in-memory backoff state of a failed message: attempts so far and the time of the next retry."""
+
+    attempts: int
+    retry_at: float
+
+
+class RedeliveryWorker:
+    """A background worker that retries a consumer group's failed messages, in order per subject (ordering key).
+
+    Due messages are first retried as one batch. Many may need the same row, and if each waited for the lock separately
+    their requests could time out. If the batch fails, each message is retried alone with a short lock timeout.
+
+    Transient errors (`UnavailableError`, `InDoubtError`) are retried indefinitely. After `FAILURES_MAX` other errors
+    the message becomes a dead letter, which blocks later messages with the same subject.
+    """
+
+    def __init__(self, database: Database, group: str, apply: MessageHandler, clock: Clock) -> None:
+        self._database = database
+        self._group = group
+        self._apply = apply
+        self._clock = clock
+        self._retries: dict[int, RetryState] = {}
+        self._wakeup = asyncio.Event()
+
+    def wake(self) -> None:
+        """Wake the worker that retries failed messages, because a message has been added to its queue."""
+        self._wakeup.set()
+
+    async def run_once(self) -> None:
+        """Update the retry queue's metrics and retry the failed messages that are due, or wait if there are none."""
+        if not (await self._report_backlog() and await self.step()):
+            await self._wait()
+
+    async def step(self) -> int:
+        """Retry the consumer group's failed messages whose backoff has elapsed, and return how many were attempted.
+
+        A message that fails again is rescheduled with backoff, or becomes a dead letter at its failure limit.
+
+        Raises:
+            UnavailableError: If the database is unavailable.
+            InDoubtError: If the outcome of a commit is unknown.
+        """
+        now = self._clock.monotonic()
+        self._retries = {
+            row_id: retry for row_id, retry in self._retries.items() if retry.retry_at > now - RETRY_STATE_TTL_SECONDS
+        }
+        not_due = [row_id for row_id, retry in self._retries.items() if retry.retry_at > now]
+        async with self._database.read() as connection:
+            due = await RetryQueue(connection, self._group).find_due(not_due, BATCH_SIZE_MAX)
+        lock_timeout_ms = LOCK_TIMEOUT_MS
+        if len(due) > 1:
+            applied = await self._retry_batch(due)
+            if applied is not None:
+                return applied
+            lock_timeout_ms = SHORT_LOCK_TIMEOUT_MS
+        for row_id in due:
+            await self._retry_one(row_id, lock_timeout_ms)
+        return len(due)
+
+    async def _retry_batch(self, row_ids: Sequence[int]) -> int | None:
+        """Run the handler again on several messages from the retry queue, in one database transaction.
+
+        Returns:
+            The size of the batch, 0 if another replica has taken all its messages, or None if it failed. After a
+                failure, the caller retries each message alone to find the one that caused it.
+        """
+        try:
+            if not await self._redeliver(row_ids, LOCK_TIMEOUT_MS):
+                return 0
+        except Exception as error:  # noqa: BLE001  (after any handler error, each message is retried alone)
+            extra = {"group": self._group, "messages": len(row_ids), "error": repr(error)}
+            log.info("redelivery of a batch failed; retrying its messages individually", extra=extra)
+            return None
+        for row_id in row_ids:
+            self._retries.pop(row_id, None)
+        return len(row_ids)
+
+    async def _retry_one(self, row_id: int, lock_timeout_ms: int) -> None:
+        attempts = self._retries[row_id].attempts if row_id in self._retries else 0
+        try:
+            if await self._redeliver([row_id], lock_timeout_ms):
+                self._retries.pop(row_id, None)
+                return
+        except (UnavailableError, InDoubtError) as error:
+            extra = {"group": self._group, "message_id": row_id, "error": error.message}
+            log.info("redelivery hit a transient error; the message will be retried", extra=extra)
+        except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
+            await self._record_failure(row_id, error)
+        delay_seconds = min(RETRY_DELAY_SECONDS * 2 ** min(attempts, 10), RETRY_DELAY_SECONDS_MAX)
+        self._retries[row_id] = RetryState(attempts + 1, self._clock.monotonic() + delay_seconds)
+
+    async def _redeliver(self, row_ids: Sequence[int], lock_timeout_ms: int) -> bool:
+        """Take messages from the retry queue and run the handler on them; return False if another replica took all."""
+        with ExitStack() as spans:
+            async with self._database.transaction() as connection:
+                deliveries = await RetryQueue(connection, self._group).dequeue(row_ids, lock_timeout_ms)
+                if not deliveries:
+                    return False
+                after_commit = await self._apply(
+                    connection, spans.enter_context(process_spans(self._group, deliveries))
+                )
+            if after_commit is not None:
+                after_commit()
+        return True
+
+    async def _record_failure(self, row_id: int, error: Exception) -> None:
+        async with self._database.transaction() as connection:
+            retry_queue = RetryQueue(connection, self._group)
+            dead_lettered = await retry_queue.record_failure(row_id, f"{type(error).__name__}: {error}", FAILURES_MAX)
+        if dead_lettered:
+            log.error(
+                "redelivery dead-lettered a message", extra={"group": self._group, "message_id": row_id}, exc_info=error
+            )
+
+    async def _report_backlog(self) -> bool:
+        """Update the retry queue's lag and dead letter metrics, and return whether any message awaits a retry."""
+        async with self._database.read() as connection:
+            dead_lettered, deferred, lag_seconds = await RetryQueue(connection, self._group).count()
+        component = f"deferred messages of {self._group}"
+        lag_registry.report_lag(component, lag_seconds, self._clock)
+        metrics.PARKED_ITEMS.labels(component).set(dead_lettered)
+        return deferred > 0
+
+    async def _wait(self) -> None:
+        """Sleep until a message joins the retry queue, the next retry is due, or the poll interval has elapsed."""
+        now = self._clock.monotonic()
+        delay_seconds = min(
+            (retry.retry_at - now for retry in self._retries.values() if retry.retry_at > now),
+            default=POLL_INTERVAL_SECONDS,
+        )
+        try:
+            async with asyncio.timeout(min(delay_seconds, POLL_INTERVAL_SECONDS)):
+                await self._wakeup.wait()
+        except TimeoutError:
+            return
+        finally:
+            self._wakeup.clear()

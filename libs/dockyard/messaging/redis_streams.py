@@ -1,0 +1,281 @@
+"""The message broker adapter for Redis Streams.
+
+An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 4.
+"""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from typing import Any
+
+from redis.asyncio import Redis
+from redis.exceptions import ResponseError
+
+from dockyard.errors import StartupError, UnavailableError
+from dockyard.messaging.broker import BrokerStreamInfo
+from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+from dockyard.messaging.stream_partitioning import topic_of
+from dockyard.runtime.redis_client import check_server, describe_server, is_misconfiguration, open_redis
+from dockyard.telemetry.logs import get_logger
+
+# Shorter than the client's timeout, which also applies to blocking reads.
+BLOCK_SECONDS_MAX = 10.0
+
+# Number of consumed entries that stay in each stream for debugging.
+RETAINED_ENTRIES = 100
+# Lua numbers are doubles. A stream with an entry ID beyond this limit was not written by a relay.
+ENTRY_NUMBER_MAX = 2**53
+
+# Key prefixes, to be formatted with the namespace. A stream's metadata is a hash with its writer, the offset up to
+# which it is trimmed, and the offset of each consumer group.
+STREAM_PREFIX, METADATA_PREFIX = "{}:stream:", "{}:notes:"
+PROBE_STREAM = "probe"
+WRITER_FIELD, TRIMMED_FIELD, GROUP_PREFIX = "writer", "trimmed", "group:"
+_ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
+
+# Appends the events only if the stream ends at the expected number, and returns the stream's last number. Redis keeps
+# `last-generated-id` even if the newest entries are deleted.
+PUBLISH_SCRIPT = """
+local ends, time = -1, redis.call('TIME')
+local now = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
+if redis.call('TYPE', KEYS[1]).ok == 'stream' then
+    local about = redis.call('XINFO', 'STREAM', KEYS[1])
+    for at = 1, #about, 2 do
+        if about[at] == 'last-generated-id' then ends = tonumber(string.match(about[at + 1], '^%d+')) end
+    end
+end
+if ends ~= tonumber(ARGV[1]) then return ends end
+for at = 2, #ARGV, 7 do
+    ends = ends + 1
+    redis.call('XADD', KEYS[1], string.format('%.0f-0', ends), 'specversion', '1.0', 'id', ARGV[at],
+               'type', ARGV[at + 1], 'source', ARGV[at + 2], 'subject', ARGV[at + 3], 'time', ARGV[at + 4],
+               'traceparent', ARGV[at + 5], 'data', ARGV[at + 6], 'added', now)
+end
+return ends
+"""
+
+log = get_logger(__name__)
+
+
+class RedisStreamsBroker:
+    """A message broker adapter that publishes and reads events with Redis Streams.
+
+    Args:
+        redis: The client, which `close` closes.
+        namespace: Prefix of every key. Brokers with different namespaces do not see each other's events.
+    """
+
+    def __init__(self, redis: Redis, namespace: str) -> None:
+        self._redis = redis
+        self._namespace = namespace
+        self._stream_prefix = STREAM_PREFIX.format(namespace)
+        self._metadata_prefix = METADATA_PREFIX.format(namespace)
+
+    @classmethod
+    def open(cls, url: str, namespace: str) -> "RedisStreamsBroker":
+        """Create a Redis Streams broker that connects on first use.
+
+        Raises:
+            StartupError: If the URL is malformed.
+        """
+        return cls(open_redis(url), namespace)
+
+    async def close(self) -> None:
+        """Close the Redis client and its connections."""
+        await self._redis.aclose()
+
+    async def check(self) -> None:
+        """Check the Redis server at startup, logging only a warning if it is unavailable.
+
+        The service can start without the broker, because events wait in the outbox.
+
+        Raises:
+            StartupError: If the server is misconfigured or rejects one of the broker's commands.
+        """
+        try:
+            await self.probe()
+        except UnavailableError as error:
+            log.warning("starting without the message broker", extra={"error": error.message})
+
+    async def probe(self) -> None:
+        """Check the Redis server's configuration, then run every broker operation on a scratch stream.
+
+        Raises:
+            StartupError: If the server is misconfigured or rejects a command.
+            UnavailableError: If the server cannot be reached, or is temporarily unable to serve.
+        """
+        try:
+            async with self._translate_errors():
+                await check_server(self._redis, self._namespace)
+                await self.reset_stream(PROBE_STREAM, "probe", 0)
+                await self.publish({PROBE_STREAM: (0, ())})
+                await self.describe_streams([PROBE_STREAM])
+                await self.read({PROBE_STREAM: 0}, 1, 0)
+                await self.commit_offsets("probe", {PROBE_STREAM: 0})
+                await self.trim({PROBE_STREAM: 0})
+                await self._redis.delete(self._stream_prefix + PROBE_STREAM, self._metadata_prefix + PROBE_STREAM)
+        except UnavailableError as error:
+            if is_misconfiguration(error.__cause__):
+                raise StartupError(f"{error.message}; correct the Redis URL or the server's configuration") from None
+            raise
+
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
+        """Return the retained event range and consumer offsets of each named Redis stream, omitting unusable ones."""
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            for stream in streams:
+                pipeline.xinfo_stream(self._stream_prefix + stream)
+                pipeline.hgetall(self._metadata_prefix + stream)
+            results = await pipeline.execute(raise_on_error=False)
+            for result in results:
+                if isinstance(result, Exception) and not _is_missing_stream(result):
+                    raise result
+        pairs = zip(results[::2], results[1::2], strict=True)
+        return {
+            stream: _to_stream_info(info, metadata)
+            for stream, (info, metadata) in zip(streams, pairs, strict=True)
+            if not isinstance(info, ResponseError)
+            and not isinstance(metadata, ResponseError)
+            and _entry_number(info["last-generated-id"]) < ENTRY_NUMBER_MAX
+        }
+
+    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+        """Replace a Redis stream with an empty one whose next event has the number `after + 1`."""
+        key, metadata_key = self._stream_prefix + stream, self._metadata_prefix + stream
+        async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
+            pipeline.delete(key, metadata_key)
+            # Adding an entry and trimming it leaves an empty stream with the required last ID.
+            pipeline.xadd(key, {"": ""}, id=f"{after}-1")
+            pipeline.xtrim(key, maxlen=0, approximate=False)
+            pipeline.hset(metadata_key, mapping={WRITER_FIELD: writer, TRIMMED_FIELD: after})
+            await pipeline.execute()
+
+    async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
+        """Append events to each Redis stream that ends at the expected event number, and return the last numbers."""
+        # One transaction, so that a consumer blocked on several streams wakes once and receives all the events.
+        async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
+            for stream, (after, events) in batches.items():
+                values = [value for event in events for value in _to_script_args(event)]
+                pipeline.eval(PUBLISH_SCRIPT, 1, self._stream_prefix + stream, after, *values)
+            last_numbers = await pipeline.execute()
+        return dict(zip(batches, last_numbers, strict=True))
+
+    async def trim(self, offsets: Mapping[str, int]) -> None:
+        """Delete Redis stream entries that all groups have read, except recent ones, and record the offset."""
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            for stream, number in offsets.items():
+                pipeline.hset(self._metadata_prefix + stream, TRIMMED_FIELD, str(number))
+                pipeline.xtrim(
+                    self._stream_prefix + stream, minid=f"{max(0, number - RETAINED_ENTRIES)}-0", approximate=True
+                )
+            await pipeline.execute()
+
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
+        """Read the events after each stream's offset in `after` from Redis, waiting up to the timeout for the first."""
+        last_ids: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
+        # BLOCK 0 would wait forever, and Redis expires short waits late (at its `hz` rate). So a zero timeout does not
+        # block at all.
+        block_ms = int(min(timeout_seconds, BLOCK_SECONDS_MAX) * 1000) or None
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            pipeline.xread(last_ids, count=count, block=block_ms)
+            # Redis runs a connection's commands in order, so this is the time at which the read returned.
+            pipeline.time()
+            response, (seconds_now, micros) = await pipeline.execute()
+        return _parse_deliveries(response, self._stream_prefix, seconds_now * 1000 + micros // 1000)
+
+    async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
+        """Store a consumer group's offsets in Redis, and return up to where each stream may have been deleted."""
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            for stream, number in offsets.items():
+                pipeline.hset(self._metadata_prefix + stream, GROUP_PREFIX + group, str(number))
+                pipeline.hget(self._metadata_prefix + stream, TRIMMED_FIELD)
+            results = await pipeline.execute()
+        return {stream: int(trimmed or 0) for stream, trimmed in zip(offsets, results[1::2], strict=True)}
+
+    @asynccontextmanager
+    async def _translate_errors(self) -> AsyncIterator[None]:
+        """Translate every error of the Redis client to `UnavailableError`.
+
+        Besides its own errors, redis-py lets through those of sockets, asyncio transports and its parser.
+        """
+        try:
+            yield
+        except (StartupError, UnavailableError):
+            raise
+        except Exception as error:
+            message = f"{describe_server(self._redis)} cannot be used: {str(error).rstrip('.') or type(error).__name__}"
+            raise UnavailableError(message, code="broker-unavailable") from error
+
+
+def _decode(value: bytes | str) -> str:
+    """Decode a Redis value to text that PostgreSQL accepts, replacing invalid bytes and NUL characters.
+
+    Even a malformed stream entry must be storable as a dead letter.
+    """
+    text = value if isinstance(value, str) else value.decode(errors="replace")
+    return text.replace("\0", "\N{REPLACEMENT CHARACTER}")
+
+
+def _entry_number(entry_id: bytes | str) -> int:
+    return int(_decode(entry_id).partition("-")[0])
+
+
+def _is_missing_stream(error: Exception) -> bool:
+    """Return whether a Redis error means that the key is missing or has the wrong type."""
+    return isinstance(error, ResponseError) and ("no such key" in str(error) or "WRONGTYPE" in str(error))
+
+
+def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]) -> BrokerStreamInfo:
+    last, first_entry, last_entry = _entry_number(info["last-generated-id"]), info["first-entry"], info["last-entry"]
+    metadata = {_decode(name): _decode(value) for name, value in raw_metadata.items()}
+    last_fields = last_entry[1] if last_entry and _entry_number(last_entry[0]) == last else None
+    return BrokerStreamInfo(
+        writer=metadata.get(WRITER_FIELD, ""),
+        first=_entry_number(first_entry[0]) if first_entry else last + 1,
+        last=last,
+        # An entry without an ID is not an event, so it counts as a missing one.
+        count=info["length"] - (last_fields is not None and b"id" not in last_fields),
+        last_event_id=_decode((last_fields or {}).get(b"id", b"")),
+        group_offsets={
+            name.removeprefix(GROUP_PREFIX): int(value)
+            for name, value in metadata.items()
+            if GROUP_PREFIX in name and value.isdecimal()
+        },
+    )
+
+
+def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
+    """Return an event's fields in the argument order of the Lua script `PUBLISH_SCRIPT`."""
+    time = event.time.isoformat()
+    return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data)
+
+
+def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[DeliveredEvent]:
+    """Convert a Redis XREAD response to the list of events that a consumer receives.
+
+    redis-py returns a list of pairs with RESP2 and a mapping with RESP3.
+    """
+    streams = response.items() if isinstance(response, dict) else response or ()
+    named_streams = ((_decode(stream).removeprefix(prefix), entries) for stream, entries in streams)
+    return [
+        _parse_delivery(stream, _entry_number(entry_id), fields, now_ms)
+        for stream, entries in named_streams
+        for entry_id, fields in _flatten_entries(entries)
+        if fields
+    ]
+
+
+def _flatten_entries(entries: Any) -> Any:
+    return (
+        entries[0]
+        if entries and isinstance(entries[0], list) and entries[0] and isinstance(entries[0][0], list | tuple)
+        else entries
+    )
+
+
+def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> DeliveredEvent:
+    event_id, event_type, source, subject, time, traceparent = [_decode(fields.get(name, b"")) for name in _ATTRIBUTES]
+    data = fields.get(b"data", b"")
+    added_ms = fields.get(b"added", b"")
+    age_seconds = max(now_ms - int(added_ms), 0) / 1000 if added_ms.isdigit() else 0.0
+    return DeliveredEvent(
+        event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, age_seconds
+    )

@@ -1,0 +1,400 @@
+"""The transactional outbox relay, which numbers committed events and publishes them to the broker in order.
+
+The outbox table is the source of truth. Each stream's events are numbered without gaps, so the relay can detect that
+the broker has lost events and publish the stream again. An event is purged only after every consumer group has read it;
+the groups are declared in `libs/dockyard/messaging/topics.py`. See docs/patterns.md.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import bigint_arrays, text_arrays
+from dockyard.db.database import Database
+from dockyard.errors import DockyardError
+from dockyard.messaging.broker import BrokerPublisher, BrokerStreamInfo
+from dockyard.messaging.event_envelopes import OutgoingEvent
+from dockyard.messaging.stream_partitioning import published_streams, topic_of
+from dockyard.messaging.topics import published_topics
+from dockyard.messaging.tracing import start_publish_span
+from dockyard.runtime import lag_registry
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.retry_loop import retry_forever
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import batch_context, record_error, use_context
+
+# Maximum number of events per stream in one publish request. Limits it to a few hundred kilobytes.
+BATCH_SIZE_MAX = 200
+# Maximum number of events numbered in one transaction.
+NUMBERING_BATCH_SIZE_MAX = 1000
+# Delay after publishing, so that a busy relay sends a few dozen events per batch.
+LINGER_SECONDS = 0.03
+# Delay before non-urgent events are published, so that consumers process several per transaction.
+LAZY_WAKE_DELAY_SECONDS = 0.25
+# How often the relay compares the broker's streams with the outbox to detect data loss. This is also an idle relay's
+# poll interval, so it bounds the delay of events left by a crashed process.
+RECONCILE_INTERVAL_SECONDS = 2.0
+# Delay before the next reconciliation after the broker was found in an unexpected state.
+RECONCILE_RETRY_DELAY_SECONDS = 0.1
+# Backpressure: the maximum number of unread events at the broker, about 600 bytes each. Further events wait in the
+# outbox. The limit is divided among the streams, so a stopped consumer group blocks only the streams that it reads. It
+# also bounds the number of rows that one purge deletes.
+UNREAD_EVENTS_MAX = 100_000
+
+BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"
+declare(BEFORE_PUBLISH, AFTER_PUBLISH)
+
+log = get_logger(__name__)
+
+INSERT_MISSING_STREAMS = text(
+    """
+    INSERT INTO outbox_streams (stream) SELECT stream FROM unnest(:streams) AS new (stream) ORDER BY stream COLLATE "C"
+    ON CONFLICT DO NOTHING
+    """
+).bindparams(*text_arrays("streams"))
+# Also selects the ID of the outbox event that has the broker's last number, or "" if that event is purged.
+SELECT_STREAM_STATES = text(
+    """
+    SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, '')
+      FROM unnest(:streams, :lasts) AS retained (stream, last)
+      JOIN outbox_streams AS at USING (stream)
+      LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = retained.last
+    """
+).bindparams(*text_arrays("streams"), *bigint_arrays("lasts"))
+ASSIGN_NUMBERS = text("SELECT assign_outbox_numbers(:limit)")
+
+# Numbers newly committed events, then selects the next events of each stream.
+SELECT_NEXT_EVENTS = text(
+    """
+    SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
+      FROM next_outbox_batch(:limit, :streams, :afters, :uptos)
+    """
+).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))
+
+# The age of the oldest event after each reader's offsets. The reader "" stands for the relay's unpublished events.
+SELECT_LAG = text(
+    """
+    SELECT reader, coalesce(extract(epoch FROM now() - min(oldest.written_at)), 0)::float8
+      FROM unnest(:readers, :streams, :numbers) AS at (reader, stream, number)
+      LEFT JOIN LATERAL (
+            SELECT written_at FROM outbox WHERE outbox.stream = at.stream AND outbox.number > at.number
+             ORDER BY outbox.number LIMIT 1) AS oldest ON true
+     GROUP BY reader
+    """
+).bindparams(*text_arrays("readers", "streams"), *bigint_arrays("numbers"))
+
+# `consumed_up_to` never decreases, even if the broker loses the committed offsets.
+ADVANCE_CONSUMED_UP_TO = text(
+    """
+    WITH locked AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
+    UPDATE outbox_streams AS at SET consumed_up_to = reached.number
+      FROM unnest(:streams, :numbers) AS reached (stream, number) JOIN locked USING (stream)
+     WHERE at.stream = reached.stream AND at.consumed_up_to < reached.number
+    """
+).bindparams(*text_arrays("streams"), *bigint_arrays("numbers"))
+
+# Used when the broker or a consumer has seen events that this database lacks, as after a restore from a backup.
+# Numbering continues after the highest number on either side, and events that may be unread get new numbers.
+FAST_FORWARD_STREAM = text(
+    """
+    UPDATE outbox_streams
+       SET last_number = greatest(last_number, :number), consumed_up_to = greatest(last_number, :number)
+     WHERE stream = :stream RETURNING last_number
+    """
+)
+CLEAR_NUMBERS = text("UPDATE outbox SET number = NULL WHERE stream = :stream AND number > :after")
+
+# Deletes events that every group has consumed. The lower bound avoids scanning rows deleted by an earlier purge.
+PURGE = text(
+    """
+    DELETE FROM outbox USING unnest(:streams, :afters, :uptos) AS old (stream, after, upto)
+     WHERE outbox.stream = old.stream AND outbox.number > old.after AND outbox.number <= old.upto
+    """
+).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))
+
+
+@dataclass(frozen=True, slots=True)
+class OutboxStreamState:
+    """The outbox database's record of one broker stream: its owner and how far it is numbered and consumed.
+
+    Attributes:
+        writer: Random ID that identifies this outbox as the stream's publisher.
+        last_number: The highest number assigned to an event.
+        consumed_up_to: The offset that every consumer group has reached.
+        last_event_id: ID of the outbox event that has the broker's last number, or "" if there is none.
+    """
+
+    writer: str
+    last_number: int
+    consumed_up_to: int
+    last_event_id: str = ""
+
+    def highest_unknown_number(self, info: BrokerStreamInfo) -> int:
+        """Return the highest event number that consumers may have seen but the outbox database lacks, or 0.
+
+        A nonzero result means that the database has diverged from the broker, as after a restore from a backup.
+        """
+        has_diverged = info.last_event_id and (
+            info.last > self.last_number or self.last_event_id not in ("", info.last_event_id)
+        )
+        return max(
+            info.last if has_diverged else 0,
+            *(number for number in info.group_offsets.values() if number > self.last_number),
+            0,
+        )
+
+
+class OutboxRelay:
+    """A background task that publishes the events in one service's outbox table to the message broker.
+
+    Any number of relays may run concurrently, and a paused one may safely resume, because the broker appends an event
+    only directly after its predecessor. Only the leader (`is_leader`) reacts to `wake_lazily`. The other relays publish
+    on `wake`, and poll as a fallback.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        broker: BrokerPublisher,
+        source: str,
+        clock: Clock,
+        is_leader: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._database = database
+        self._broker = broker
+        self._source = source
+        self._groups_by_stream = published_streams(source)
+        for topic in published_topics(source):
+            metrics.EVENTS_PUBLISHED.labels(topic)
+        metrics.PURGED_ROWS.labels("outbox")
+        self._clock = clock
+        self._is_leader = is_leader
+        self._wakeup = asyncio.Event()
+        self._wake_timer: asyncio.TimerHandle | None = None
+        # Per stream: the last number at the broker, and the offset that all groups have reached. Empty until the first
+        # reconciliation.
+        self._last_published: dict[str, int] = {}
+        self._consumed_up_to: dict[str, int] = {}
+        # Each group's offset in each stream, as last committed to the broker.
+        self._group_offsets: dict[tuple[str, str], int] = {
+            (group, stream): 0 for stream, groups in self._groups_by_stream.items() for group in groups
+        }
+        self._purged = dict.fromkeys(self._groups_by_stream, 0)
+        self._next_reconcile_at = 0.0
+
+    def wake(self) -> None:
+        """Wake the outbox relay so that it publishes newly committed events immediately."""
+        if self._wake_timer is not None:
+            self._wake_timer.cancel()
+            self._wake_timer = None
+        self._wakeup.set()
+
+    def wake_lazily(self) -> None:
+        """Wake the outbox relay after a short delay, so that non-urgent events are published in one batch.
+
+        Does nothing unless this replica is the leader.
+        """
+        if self._wake_timer is None and not self._wakeup.is_set() and self._is_leader():
+            self._wake_timer = asyncio.get_running_loop().call_later(LAZY_WAKE_DELAY_SECONDS, self.wake)
+
+    async def run(self) -> None:
+        """Publish outbox events until the task is cancelled, retrying transient errors with backoff."""
+        await retry_forever(self._run_once, self._clock, "publishing", {"source": self._source})
+
+    async def _run_once(self) -> None:
+        published = await self.step()
+        if published:
+            await self._clock.sleep(LINGER_SECONDS)
+        if published < BATCH_SIZE_MAX:
+            await self._wait()
+
+    async def step(self) -> int:
+        """Publish the next batch of outbox events and return their count, first repairing broker streams if due.
+
+        Raises:
+            UnavailableError: If the database or the broker is unavailable.
+            InDoubtError: If the outcome of a commit is unknown. The call is safe to retry.
+        """
+        # Reset until this step succeeds, so that an error forces a reconciliation.
+        next_reconcile_at, self._next_reconcile_at = self._next_reconcile_at, 0.0
+        now = self._clock.monotonic()
+        # A non-leader always reconciles, because the leader has probably published since its last step.
+        if should_reconcile := now >= next_reconcile_at or not self._is_leader():
+            next_reconcile_at = now + RECONCILE_INTERVAL_SECONDS
+            await self._reconcile()
+        published = await self._publish_next()
+        if not (self._last_published or should_reconcile):
+            # A stream did not end where expected, usually because a non-leader has published urgent events.
+            await self._reconcile()
+            published = await self._publish_next()
+        self._next_reconcile_at = next_reconcile_at if self._last_published else 0.0
+        return published
+
+    async def _assign_numbers(self) -> None:
+        async with self._database.read() as connection:
+            if not self._last_published:
+                await connection.execute(INSERT_MISSING_STREAMS, {"streams": list(self._groups_by_stream)})
+            await connection.execute(ASSIGN_NUMBERS, {"limit": NUMBERING_BATCH_SIZE_MAX})
+
+    async def _reconcile(self) -> None:
+        """Repair the broker's streams that disagree with the outbox, and purge events that every group has read.
+
+        First numbers the newly committed events and reports the lag.
+        """
+        await self._assign_numbers()  # First, so that lag can be measured even while the broker is down.
+        await self._report_lag()
+        # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
+        # cannot make the broker appear to be ahead.
+        infos = await self._broker.describe_streams(list(self._groups_by_stream))
+        states = await self._load_stream_states(infos)
+        for stream, state in states.items():
+            self._last_published[stream], self._consumed_up_to[stream] = await self._reconcile_stream(
+                stream, state, infos.get(stream)
+            )
+        await self._purge(self._consumed_up_to)
+
+    async def _reconcile_stream(
+        self, stream: str, state: OutboxStreamState, info: BrokerStreamInfo | None
+    ) -> tuple[int, int]:
+        """Compare one broker stream with the outbox, and repair whichever side has lost events.
+
+        If the broker or a consumer has seen events that the outbox lacks, as after a database restore, the outbox's
+        numbering is fast-forwarded past them. If the stream is then missing or disagrees with the outbox, it is reset
+        so that the unread events are published again.
+
+        Returns:
+            The stream's last number at the broker, and the offset that every consumer group has reached.
+        """
+        if info is not None and info.writer == state.writer and (number := state.highest_unknown_number(info)):
+            state = await self._fast_forward(stream, state, number)
+        if info is None or not info.is_intact(state.writer, state.consumed_up_to, state.last_number):
+            await self._reset_stream(stream, state, info)
+            return state.consumed_up_to, state.consumed_up_to
+        # A group without a committed offset is at 0.
+        offsets = {group: info.group_offsets.get(group, 0) for group in self._groups_by_stream[stream]}
+        self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
+        return info.last, max(state.consumed_up_to, min(*offsets.values(), info.last))
+
+    async def _report_lag(self) -> None:
+        """Report the lag of the outbox and of each consumer group, even while the broker is down."""
+        offsets = {
+            ("", stream): self._last_published.get(stream, 0) for stream in self._groups_by_stream
+        } | self._group_offsets
+        groups, streams = [group for group, _ in offsets], [stream for _, stream in offsets]
+        async with self._database.read() as connection:
+            params = {"readers": groups, "streams": streams, "numbers": list(offsets.values())}
+            lags = {row[0]: row[1] for row in await connection.execute(SELECT_LAG, params)}
+        for group, seconds in lags.items():
+            lag_registry.report_lag(f"consumer {group}" if group else "outbox", seconds, self._clock)
+
+    async def _load_stream_states(self, infos: Mapping[str, BrokerStreamInfo]) -> Mapping[str, OutboxStreamState]:
+        last_numbers = {stream: infos[stream].last if stream in infos else 0 for stream in self._groups_by_stream}
+        async with self._database.read() as connection:
+            rows = await connection.execute(
+                SELECT_STREAM_STATES, {"streams": list(last_numbers), "lasts": list(last_numbers.values())}
+            )
+            return {stream: OutboxStreamState(*columns) for stream, *columns in rows}
+
+    async def _reset_stream(self, stream: str, state: OutboxStreamState, info: BrokerStreamInfo | None) -> None:
+        if state.last_number > state.consumed_up_to:
+            extra = {"stream": stream, "after": state.consumed_up_to, "upto": state.last_number, "found": str(info)}
+            log.warning("relay is republishing events that the broker has lost", extra=extra)
+        await self._broker.reset_stream(stream, state.writer, state.consumed_up_to)
+
+    async def _fast_forward(self, stream: str, state: OutboxStreamState, number: int) -> OutboxStreamState:
+        extra = {"stream": stream, "last_number": state.last_number, "broker_number": number}
+        log.error(
+            "relay is republishing a stream that diverged from the outbox; check whether the database was restored",
+            extra=extra,
+        )
+        async with self._database.transaction() as connection:
+            last_number = await connection.scalar(FAST_FORWARD_STREAM, {"stream": stream, "number": number})
+            await connection.execute(CLEAR_NUMBERS, {"stream": stream, "after": state.consumed_up_to})
+        return OutboxStreamState(state.writer, last_number, last_number)
+
+    async def _purge(self, offsets: Mapping[str, int]) -> None:
+        purgeable = {stream: number for stream, number in offsets.items() if number > self._purged[stream]}
+        if not purgeable:
+            return
+        streams, numbers = list(purgeable), list(purgeable.values())
+        async with self._database.transaction() as connection:
+            await connection.execute(ADVANCE_CONSUMED_UP_TO, {"streams": streams, "numbers": numbers})
+        await self._broker.trim(purgeable)
+        afters = [self._purged[stream] for stream in streams]
+        async with self._database.transaction() as connection:
+            purged = await connection.count(PURGE, {"streams": streams, "afters": afters, "uptos": numbers})
+        metrics.PURGED_ROWS.labels("outbox").inc(purged)
+        self._purged.update(purgeable)
+
+    async def _publish_next(self) -> int:
+        batches = await self._load_next_batches()
+        if not batches:
+            return 0
+        events = [event for _, batch in batches.values() for event in batch]
+        failpoint(BEFORE_PUBLISH)
+        last_numbers = await self._publish(batches)
+        failpoint(AFTER_PUBLISH)
+        published = {stream for stream, (after, batch) in batches.items() if last_numbers[stream] == after + len(batch)}
+        if len(published) < len(batches):
+            # The broker has just lost data, or another client wrote to the stream. Reconcile before continuing.
+            self._last_published.clear()
+        else:
+            self._last_published.update(last_numbers)
+        for stream in published:
+            metrics.EVENTS_PUBLISHED.labels(topic_of(stream)).inc(len(batches[stream][1]))
+        return len(events)
+
+    async def _load_next_batches(self) -> Mapping[str, tuple[int, Sequence[OutgoingEvent]]]:
+        """Load each broker stream's next unpublished outbox events, with the number of its last published event.
+
+        If the events do not directly follow the stream's last number, return no batches and force a reconciliation.
+        This happens when a relay that was paused in mid-step resets a stream that another relay has advanced.
+        """
+        unread_max = UNREAD_EVENTS_MAX // len(self._groups_by_stream)
+        uptos = [
+            min(end + BATCH_SIZE_MAX, self._consumed_up_to[stream] + unread_max)
+            for stream, end in self._last_published.items()
+        ]
+        params = {"streams": list(self._last_published), "afters": list(self._last_published.values()), "uptos": uptos}
+        async with self._database.read() as connection:
+            rows = await connection.execute(SELECT_NEXT_EVENTS, params | {"limit": NUMBERING_BATCH_SIZE_MAX})
+        batches: dict[str, tuple[int, list[OutgoingEvent]]] = {}
+        for stream, number, *event in rows:
+            after, events = batches.setdefault(stream, (self._last_published[stream], []))
+            if number != after + len(events) + 1:
+                self._last_published.clear()
+                return {}
+            events.append(OutgoingEvent(*event))
+        return batches
+
+    async def _publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
+        """Send outbox events to the broker, tracing each one, and return each stream's last event number."""
+        started = {stream: [start_publish_span(event) for event in events] for stream, (_, events) in batches.items()}
+        traced = {stream: (after, [event for event, _ in started[stream]]) for stream, (after, _) in batches.items()}
+        spans = [span for pairs in started.values() for _, span in pairs]
+        try:
+            with use_context(batch_context(spans)):
+                return await self._broker.publish(traced)
+        except DockyardError as error:
+            for span in spans:
+                record_error(span, error)
+            raise
+        finally:
+            for span in spans:
+                span.end()
+
+    async def _wait(self) -> None:
+        """Sleep until the outbox relay is woken or its next check of the broker for lost events is due."""
+        try:
+            async with asyncio.timeout(
+                max(self._next_reconcile_at - self._clock.monotonic(), RECONCILE_RETRY_DELAY_SECONDS)
+            ):
+                await self._wakeup.wait()
+        except TimeoutError:
+            return
+        finally:
+            self._wakeup.clear()

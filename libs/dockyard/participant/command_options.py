@@ -1,0 +1,33 @@
+"""The options that a coordinator sends with every participant command: mode, lease, deadline and locking."""
+
+import math
+
+import msgspec
+
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.resilience.deadline import Deadline
+
+
+class CommandOptions(msgspec.Struct, frozen=True):
+    """The execution options of a participant command. By default it applies at once, with no deadline.
+
+    Attributes:
+        mode: Determines if the action is applied at once, held or prepared.
+        lease_ms: How long the participant keeps a hold before it asks the coordinator for the outcome. 0 selects the
+            participant's default.
+        deadline: The command is not started after this time, because its caller no longer waits.
+        wait_for_locks: If false, a command that needs a locked row fails with `LockTimeoutError` instead of waiting.
+    """
+
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    lease_ms: int = 0
+    deadline: Deadline | None = None
+    wait_for_locks: bool = True
+
+    @property
+    def deadline_at(self) -> float:
+        """The command's deadline in seconds on the monotonic clock, or infinity if it has none."""
+        return math.inf if self.deadline is None else self.deadline.at
+
+
+DEFAULT_OPTIONS = CommandOptions()

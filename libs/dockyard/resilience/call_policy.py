@@ -1,0 +1,113 @@
+"""The policy for calls to one dependency, over HTTP or gRPC: deadline, retries, circuit breaker and bulkhead.
+
+See docs/patterns.md and ADR 21.
+"""
+
+from collections.abc import Awaitable, Callable, Hashable
+from typing import TypeVar
+
+from dockyard.resilience.bulkhead import Bulkhead
+from dockyard.resilience.circuit_breaker import CircuitBreaker
+from dockyard.resilience.hedge import RequestHedger
+from dockyard.resilience.retry import call_with_retries
+from dockyard.resilience.retry_budget import RetryBudget
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.runtime.request_context import Priority, current_request
+
+CONCURRENT_CALLS_MAX = 128
+READ_ATTEMPTS_MAX = 3
+# A command without a response after this long is hedged. Most take tens of milliseconds.
+COMMAND_HEDGE_DELAY_SECONDS = 1.0
+
+R = TypeVar("R")
+
+
+class CallPolicy:
+    """The circuit breaker, bulkhead, retry budget and hedging that all of a process's calls to one dependency share.
+
+    `ResilientHttpClient` applies a policy to HTTP requests, and `GrpcServiceClient` to gRPC calls.
+
+    Args:
+        peer: The dependency's name in errors and metrics.
+        clock: Defaults to the system clock.
+        breaker: Defaults to a circuit breaker with the default thresholds.
+        budget: Defaults to a new retry budget.
+        calls_max: The bulkhead's limit on concurrent calls.
+    """
+
+    def __init__(
+        self,
+        peer: str,
+        clock: Clock | None = None,
+        *,
+        breaker: CircuitBreaker | None = None,
+        budget: RetryBudget | None = None,
+        calls_max: int = CONCURRENT_CALLS_MAX,
+    ) -> None:
+        self.peer = peer
+        self.calls_max = calls_max
+        self._clock = clock or SystemClock()
+        self._breaker = breaker or CircuitBreaker(peer, clock=self._clock)
+        self._budget = budget or RetryBudget(self._clock)
+        self._bulkhead = Bulkhead(peer, calls_max)
+        self._read_hedger = RequestHedger(self._clock, self._budget)
+        self._command_hedger = RequestHedger(self._clock, self._budget, COMMAND_HEDGE_DELAY_SECONDS)
+
+    async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
+        """Call a dependency once, through the bulkhead and the circuit breaker. A critical request bypasses both.
+
+        Raises:
+            UnavailableError: If the breaker is open or the bulkhead is full. `work` did not run.
+        """
+        if current_request().priority is Priority.CRITICAL:
+            return await work()
+        self._breaker.check()  # Fail fast instead of waiting for a slot first.
+        async with self._bulkhead:
+            return await self._breaker.call(work, breaker_key)
+
+    async def call(
+        self,
+        work: Callable[[], Awaitable[R]],
+        *,
+        idempotent: bool,
+        attempts_max: int,
+        timeout_seconds: float,
+        breaker_key: Hashable = None,
+    ) -> R:
+        """Run a call to a dependency with retries, through the bulkhead and the circuit breaker.
+
+        A critical request bypasses the bulkhead and the breaker. The current request's deadline applies if it is
+        earlier than the timeout. See `call_with_retries` for the arguments and errors, and `CircuitBreaker.call` for
+        `breaker_key`.
+        """
+        return await self._retry(lambda: self.attempt(work, breaker_key), idempotent, attempts_max, timeout_seconds)
+
+    async def read(self, work: Callable[[], Awaitable[R]], timeout_seconds: float) -> R:
+        """Run a read-only call through the bulkhead and the circuit breaker, with retries, and hedge it if it is slow.
+
+        If the current request is itself a retry, there is one attempt, so that retries do not multiply along a chain.
+        """
+        attempts_max = READ_ATTEMPTS_MAX if current_request().attempt == 1 else 1
+        return await self._retry(
+            lambda: self._read_hedger.run(lambda: self.attempt(work)), True, attempts_max, timeout_seconds
+        )
+
+    async def command(self, work: Callable[[], Awaitable[R]]) -> R:
+        """Run an idempotent command, and send it a second time (hedge it) if it is slow and the retry budget allows.
+
+        Another replica of the peer may respond sooner. This method applies neither the bulkhead nor the circuit
+        breaker.
+        """
+        return await self._command_hedger.run(work)
+
+    async def _retry(
+        self, work: Callable[[], Awaitable[R]], idempotent: bool, attempts_max: int, timeout_seconds: float
+    ) -> R:
+        return await call_with_retries(
+            work,
+            idempotent=idempotent,
+            attempts_max=attempts_max,
+            timeout_seconds=min(timeout_seconds, current_request().deadline - self._clock.monotonic()),
+            budget=self._budget,
+            clock=self._clock,
+        )

@@ -1,0 +1,219 @@
+"""A circuit breaker (Nygard, "Release It!"): calls to an unhealthy dependency fail fast.
+
+pybreaker runs every call and holds the state machine: it rejects calls while open, and a trial call's outcome closes or
+reopens it. This module adds what pybreaker lacks:
+
+- It opens on the failure rate in a sliding window. pybreaker counts only consecutive failures.
+- It admits one trial call at a time. pybreaker relies on its lock for that, which `calling()` releases before the block
+  runs, so all concurrent tasks would be trials.
+- It times the open state with the monotonic clock. pybreaker reads the wall clock, which can jump.
+
+See docs/patterns.md.
+"""
+
+import asyncio
+import sys
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, TypeVar
+
+import httpx
+import pybreaker
+from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
+
+from dockyard.errors import DockyardError, OverloadedError, UnavailableError
+from dockyard.resilience.failure_classification import as_failure
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.telemetry import metrics
+
+# A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
+CONCLUSIVE_TIMEOUT_SECONDS = 1.0
+DEADLINE_CODES = frozenset({"deadline-exceeded", "grpc-deadline-exceeded"})
+
+R = TypeVar("R")
+
+
+@dataclass(frozen=True, slots=True)
+class BreakerConfig:
+    """The thresholds of a circuit breaker.
+
+    Attributes:
+        failure_rate: Share of failed calls in the window at which the breaker opens.
+        calls_min: The breaker stays closed while the window has fewer calls.
+        calls_max: The window keeps at most this many of the latest calls.
+        window_seconds: Older calls leave the window.
+        slow_seconds: A call that succeeds after more than this counts as failed.
+        open_seconds: How long the breaker rejects calls before it admits a trial.
+    """
+
+    failure_rate: float = 0.5
+    calls_min: int = 5
+    calls_max: int = 100
+    window_seconds: float = 10.0
+    slow_seconds: float = 3.0
+    open_seconds: float = 1.0
+
+
+class _SlowCallError(Exception):
+    """A marker error for a call that succeeded too slowly, because pybreaker counts only exceptions as failures."""
+
+
+class CircuitBreaker:
+    """A circuit breaker that fails calls to one dependency fast after too many of them have failed.
+
+    Transient errors (see `as_failure`) and slow calls count as failures. Rejections, including "too many requests",
+    count as successes.
+
+    Args:
+        peer: The dependency's name in errors and metrics.
+        config: The thresholds. Defaults to `BreakerConfig()`.
+        clock: Defaults to the system clock.
+    """
+
+    def __init__(self, peer: str, config: BreakerConfig | None = None, clock: Clock | None = None) -> None:
+        self._peer = peer
+        self._config = config or BreakerConfig()
+        self._clock = clock or SystemClock()
+        self._window = _CallOutcomeWindow(self._config)
+        self._listener = _BreakerStateListener(peer, self._clock, self._window)
+        self._trial_running = False
+        self._circuit = pybreaker.CircuitBreaker(
+            fail_max=sys.maxsize,  # The window opens the breaker,
+            reset_timeout=timedelta(days=365).total_seconds(),  # and `state` ends the open period.
+            exclude=[_is_rejection],
+            listeners=[self._listener],
+            name=peer,
+            throw_new_error_on_trip=False,
+        )
+
+    @property
+    def state(self) -> str:
+        """The circuit breaker's current state: "closed", "open" or "half-open"."""
+        if self._circuit.current_state == STATE_OPEN and self._open_seconds_left() <= 0:
+            self._circuit.half_open()
+        return self._circuit.current_state
+
+    def check(self) -> None:
+        """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
+        if self.state == STATE_OPEN or self._trial_running:
+            raise self._open_error()
+
+    async def call(self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
+        """Call a dependency through the circuit breaker, record success or failure, and return the call's result.
+
+        Args:
+            work: Makes one call to the dependency.
+            key: Calls with the same key count once in the window, so that one customer's failing card cannot open the
+                breaker for all customers. By default every call counts.
+
+        Raises:
+            UnavailableError: If the breaker is open. `work` did not run.
+        """
+        if self._trial_running:
+            raise self._open_error()
+        is_trial = self._trial_running = self.state == STATE_HALF_OPEN
+        started_at = self._clock.monotonic()
+        healthy: bool | None = None
+        try:
+            with suppress(_SlowCallError), self._circuit.calling():
+                result = await work()
+                healthy = self._clock.monotonic() - started_at <= self._config.slow_seconds
+                if not healthy:
+                    raise _SlowCallError
+            return result
+        except pybreaker.CircuitBreakerError:
+            raise self._open_error() from None
+        except BaseException as error:
+            healthy = _is_healthy(error, self._clock.monotonic() - started_at)
+            raise
+        finally:
+            if is_trial:
+                self._end_trial(healthy)
+            elif healthy is not None:
+                self._record(key, healthy)
+
+    def _end_trial(self, healthy: bool | None) -> None:
+        self._trial_running = False
+        if healthy is None:
+            self._circuit.half_open()  # pybreaker counted a failure. Let the next call be the trial.
+
+    def _record(self, key: Hashable, healthy: bool) -> None:
+        if self._circuit.current_state != STATE_CLOSED:
+            return  # The call started before the breaker opened.
+        self._window.add(object() if key is None else key, self._clock.monotonic(), healthy=healthy)
+        if not healthy and self._window.exceeds_failure_rate:
+            self._circuit.open()
+
+    def _open_seconds_left(self) -> float:
+        return self._listener.opened_at + self._config.open_seconds - self._clock.monotonic()
+
+    def _open_error(self) -> UnavailableError:
+        remaining_seconds = self._open_seconds_left()
+        return UnavailableError(
+            f"the circuit breaker for {self._peer} is open; retry later",
+            code="breaker-open",
+            retry_after_seconds=remaining_seconds if remaining_seconds > 0 else self._config.open_seconds,
+        )
+
+
+class _CallOutcomeWindow:
+    """The circuit breaker's window of recent calls: the time and outcome of the latest call for each key."""
+
+    def __init__(self, config: BreakerConfig) -> None:
+        self._config = config
+        self._calls: OrderedDict[Hashable, tuple[float, bool]] = OrderedDict()
+
+    def add(self, key: Hashable, now: float, *, healthy: bool) -> None:
+        self._calls[key] = now, healthy
+        self._calls.move_to_end(key)
+        while len(self._calls) > self._config.calls_max or self._oldest() <= now - self._config.window_seconds:
+            self._calls.popitem(last=False)
+
+    def clear(self) -> None:
+        self._calls.clear()
+
+    @property
+    def exceeds_failure_rate(self) -> bool:
+        calls, failures = len(self._calls), sum(not healthy for _, healthy in self._calls.values())
+        return calls >= self._config.calls_min and failures >= self._config.failure_rate * calls
+
+    def _oldest(self) -> float:
+        return next(iter(self._calls.values()))[0]
+
+
+class _BreakerStateListener(pybreaker.CircuitBreakerListener):
+    """A pybreaker listener that reports state changes as a metric and, on opening, resets the failure history."""
+
+    def __init__(self, peer: str, clock: Clock, window: _CallOutcomeWindow) -> None:
+        self._gauge = metrics.BREAKER_OPEN.labels(peer)
+        self._gauge.set(0)
+        self._clock = clock
+        self._window = window
+        self.opened_at = 0.0
+
+    def state_change(self, cb: pybreaker.CircuitBreaker, old_state: object, new_state: Any) -> None:
+        self._gauge.set(0 if new_state.name == STATE_CLOSED else 1)
+        if new_state.name == STATE_OPEN:
+            self.opened_at = self._clock.monotonic()
+            self._window.clear()
+
+
+def _is_rejection(error: BaseException) -> bool:
+    """Return whether an error is a rejection by a healthy dependency, which the circuit breaker must not count."""
+    failure = as_failure(error)
+    if failure is None:
+        return isinstance(error, DockyardError | httpx.HTTPStatusError)
+    return isinstance(failure, OverloadedError)
+
+
+def _is_healthy(error: BaseException, seconds: float) -> bool | None:
+    """Return whether a call that failed after `seconds` shows a healthy dependency, or None if it is inconclusive."""
+    if _is_rejection(error):
+        return True
+    failure = as_failure(error)
+    if isinstance(error, asyncio.CancelledError) or (failure is not None and failure.code in DEADLINE_CODES):
+        return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False
+    return None if failure is None else False

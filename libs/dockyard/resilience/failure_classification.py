@@ -1,0 +1,52 @@
+"""The errors that count as failures of a dependency, for retries and for the circuit breaker."""
+
+from email.utils import parsedate_to_datetime
+
+import httpx
+
+from dockyard.errors import InDoubtError, OverloadedError, UnavailableError
+from dockyard.runtime.clock import SystemClock
+
+# Statuses by which a server says that it did not process the request. Every other 5xx leaves the outcome in doubt.
+NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: OverloadedError, 503: UnavailableError}
+
+
+def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError | None:
+    """Convert an error to the transient failure that it represents, or return None if a retry would not help.
+
+    Transient failures are `UnavailableError`, `InDoubtError`, httpx's transport errors, and the error that
+    `raise_for_status()` raises for 408, 425, 429 and 5xx. A transport error caused by an invalid request is not.
+    """
+    match error:
+        case UnavailableError() | InDoubtError():
+            return error
+        case httpx.HTTPStatusError():
+            return response_failure(error.response)
+        case httpx.UnsupportedProtocol() | httpx.LocalProtocolError():
+            return None  # The caller built an invalid request.
+        case httpx.TransportError():
+            return InDoubtError(f"the HTTP request failed: {type(error).__name__}")
+        case _:
+            return None
+
+
+def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:
+    """Return the retryable error for an HTTP response with status 408, 425, 429 or 5xx, or None for any other."""
+    error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
+    if error_type is None:
+        return None
+    return error_type(
+        f"the server responded with {response.status_code}", retry_after_seconds=retry_after_seconds(response)
+    )
+
+
+def retry_after_seconds(response: httpx.Response) -> float | None:
+    """Return the delay in a response's `Retry-After` (RFC 9110 §10.2.3), or None if it is missing, invalid or past."""
+    value = response.headers.get("Retry-After", "")
+    if value.isdecimal():
+        return float(value)
+    try:
+        seconds = (parsedate_to_datetime(value) - SystemClock().now()).total_seconds()
+    except (ValueError, OverflowError, TypeError):  # TypeError: the date has no time zone.
+        return None
+    return seconds if seconds > 0 else None

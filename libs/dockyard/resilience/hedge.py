@@ -1,0 +1,95 @@
+"""Hedged requests (Dean and Barroso, "The Tail at Scale", CACM 2013): a slow call is sent a second time.
+
+A call is slow once it exceeds the 95th percentile of recent latencies. One slow replica then does not determine the
+tail latency. See docs/patterns.md.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Collection
+from typing import TypeVar
+
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.resilience.retry_budget import RetryBudget
+from dockyard.runtime.clock import Clock
+
+QUANTILE = 0.95
+SAMPLES_MAX = 100
+# The hedge delay is recomputed after this many calls.
+SAMPLES_MIN = 20
+
+R = TypeVar("R")
+
+
+class RequestHedger:
+    """A runner for one kind of call to one dependency that sends a second (hedged) call if the first is slow.
+
+    Args:
+        clock: Measures latencies.
+        budget: The retry budget. Each second call takes one retry from it, and is skipped if none is left.
+        delay_seconds_min: The lower bound of the delay. If it is 0, the first `SAMPLES_MIN` calls are not hedged.
+    """
+
+    def __init__(self, clock: Clock, budget: RetryBudget, delay_seconds_min: float = 0.0) -> None:
+        self._clock = clock
+        self._budget = budget
+        self._latencies: deque[float] = deque(maxlen=SAMPLES_MAX)
+        self._calls = 0
+        self._delay_seconds_min = delay_seconds_min
+        self._delay_seconds = delay_seconds_min or None
+
+    async def run(self, work: Callable[[], Awaitable[R]]) -> R:
+        """Run a call, and start it a second time if it is slow and the retry budget allows.
+
+        The first result is returned, or the first rejection raised, and the other call is cancelled. A transient error
+        is raised only if all started calls fail.
+        """
+        started_at = self._clock.monotonic()
+        result = await (work() if self._delay_seconds is None else self._run_hedged(work, self._delay_seconds))
+        self._record(self._clock.monotonic() - started_at)
+        return result
+
+    def _record(self, seconds: float) -> None:
+        self._latencies.append(seconds)
+        self._calls += 1
+        if self._calls % SAMPLES_MIN == 0:
+            quantile_seconds = sorted(self._latencies)[int(QUANTILE * len(self._latencies))]
+            self._delay_seconds = max(quantile_seconds, self._delay_seconds_min)
+
+    async def _run_hedged(self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
+        async with asyncio.TaskGroup() as group:
+            first = group.create_task(_capture_outcome(work))
+            delay = group.create_task(self._clock.sleep(delay_seconds))
+            await asyncio.wait({first, delay}, return_when=asyncio.FIRST_COMPLETED)
+            calls = {first}
+            if not first.done() and self._budget.try_withdraw():
+                calls.add(group.create_task(_capture_outcome(work)))
+            outcome = await _first_response(calls)
+            for task in (delay, *calls):
+                task.cancel()
+        if isinstance(outcome, DockyardError):
+            raise outcome
+        return outcome
+
+
+async def _capture_outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardError:
+    try:
+        return await work()
+    except DockyardError as error:
+        return error
+
+
+async def _first_response(calls: Collection["asyncio.Task[R | DockyardError]"]) -> R | DockyardError:
+    """Return the first result or rejection among hedged calls, or their error if all of them fail.
+
+    `InDoubtError` takes precedence over `UnavailableError`.
+    """
+    errors: list[UnavailableError | InDoubtError] = []
+    while calls:
+        done, calls = await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+        for call in done:
+            outcome = call.result()
+            if not isinstance(outcome, UnavailableError | InDoubtError):
+                return outcome
+            errors.append(outcome)
+    return next((error for error in errors if isinstance(error, InDoubtError)), errors[-1])

@@ -1,0 +1,117 @@
+"""Distributed rate limiting: GCRA in one Redis script, so all replicas of a service share each client's quota.
+
+While Redis is unavailable, each process enforces the full quota on its own. Clients may then get one quota per replica,
+but no request within the quota is rejected. See docs/patterns.md.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Protocol
+
+from redis.asyncio import Redis
+from redis.exceptions import RedisError
+
+from dockyard.errors import DockyardError, UnavailableError
+from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitDecision, RateLimitPolicy, decide
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.redis_client import open_redis
+from dockyard.telemetry.logs import get_logger
+
+REDIS_TIMEOUT_SECONDS = 0.1
+# After a failed call, requests are limited locally for this long before Redis is tried again.
+FALLBACK_DURATION_SECONDS = 1.0
+LOCAL_CLIENTS_MAX = 100_000
+
+# `dockyard.resilience.gcra.decide` for a batch of requests. KEYS: the arrival time of each request's client. ARGV: the
+# window and the interval of each request's policy, in microseconds. Returns `RateLimitDecision.ahead_us` for each.
+GCRA_SCRIPT = """
+local time = redis.call('TIME')
+local now, results = time[1] * 1000000 + time[2], {}
+for n, key in ipairs(KEYS) do
+    local window, interval = tonumber(ARGV[2 * n - 1]), tonumber(ARGV[2 * n])
+    results[n] = math.min(math.max(tonumber(redis.call('GET', key) or 0) - now, 0), window)
+    local reset = results[n] + interval
+    if reset <= window then
+        redis.call('SET', key, string.format('%.0f', now + reset), 'PX', math.ceil(reset / 1000))
+    end
+end
+return results
+"""
+
+log = get_logger(__name__)
+
+
+class RateLimiter(Protocol):
+    """The interface of a rate limiter, which tracks how much of its quota each client has used."""
+
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        """Count one request against a client's rate limit and return the decision. A denied one uses no quota."""
+        ...
+
+
+class LocalRateLimiter:
+    """An in-memory rate limiter for one process that tracks the most recent `LOCAL_CLIENTS_MAX` clients."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._arrivals_us: OrderedDict[tuple[str, str], int] = OrderedDict()
+
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        """Count one request against a client's rate limit in this process's memory, and return the decision."""
+        now_us, key = round(self._clock.monotonic() * MICROSECONDS_PER_SECOND), (policy.name, client)
+        decision = decide(policy, self._arrivals_us.pop(key, now_us), now_us)
+        self._arrivals_us[key] = now_us + decision.reset_us
+        if len(self._arrivals_us) > LOCAL_CLIENTS_MAX:
+            self._arrivals_us.popitem(last=False)
+        return decision
+
+
+@asynccontextmanager
+async def open_rate_limiter(url: str, namespace: str, name: str, clock: Clock) -> AsyncIterator["RedisRateLimiter"]:
+    """Open a Redis rate limiter whose keys start with the installation's namespace. It connects on first use."""
+    async with open_redis(url) as redis:
+        limiter = RedisRateLimiter(redis, f"{namespace}:rate:{name}", clock)
+        yield limiter
+        await limiter.drain()
+
+
+class RedisRateLimiter:
+    """A Redis rate limiter shared by all replicas that batches its checks and limits locally if Redis is down."""
+
+    def __init__(self, redis: Redis, prefix: str, clock: Clock, timeout_seconds: float = REDIS_TIMEOUT_SECONDS) -> None:
+        self._prefix = prefix
+        self._clock = clock
+        self._timeout_seconds = timeout_seconds
+        self._fallback = LocalRateLimiter(clock)
+        self._fallback_until = 0.0
+        self._script = redis.register_script(GCRA_SCRIPT)
+        self._batcher: Batcher[tuple[RateLimitPolicy, str], RateLimitDecision] = Batcher(
+            "rate limits", self._acquire_batch
+        )
+
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        """Count one request against a client's rate limit in Redis, or in this process while Redis is unavailable."""
+        if self._clock.monotonic() >= self._fallback_until:
+            try:
+                return await self._batcher.submit((policy, client))
+            except DockyardError as error:
+                log.warning("rate limiter: using the per-process limit", extra={"error": error.message})
+        return await self._fallback.acquire(policy, client)
+
+    async def drain(self) -> None:
+        """Wait for the rate limiter's Redis calls in flight to finish."""
+        await self._batcher.drain()
+
+    async def _acquire_batch(self, requests: Sequence[tuple[RateLimitPolicy, str]]) -> Sequence[RateLimitDecision]:
+        keys = [f"{self._prefix}:{policy.name}:{client}" for policy, client in requests]
+        arguments = [number for policy, _ in requests for number in (policy.window_us, policy.interval_us)]
+        try:
+            async with asyncio.timeout(self._timeout_seconds):
+                results = await self._script(keys, arguments)
+        except (RedisError, OSError, TimeoutError) as error:
+            self._fallback_until = self._clock.monotonic() + FALLBACK_DURATION_SECONDS
+            raise UnavailableError(f"the rate limit script failed in Redis: {error!r}") from error
+        return [RateLimitDecision(policy, ahead_us) for (policy, _), ahead_us in zip(requests, results, strict=True)]

@@ -1,0 +1,119 @@
+"""Retry with exponential backoff and full jitter, limited by attempts, a deadline and a retry budget.
+
+See Brooker, "Exponential Backoff and Jitter", AWS, 2015, and docs/patterns.md.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import httpx
+import tenacity
+from msgspec.structs import replace
+from opentelemetry import trace
+
+from dockyard.errors import InDoubtError, UnavailableError, get_retry_after
+from dockyard.resilience.failure_classification import as_failure
+from dockyard.resilience.retry_budget import RetryBudget
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.runtime.request_context import current_request, use_request_context
+from dockyard.telemetry import names
+from dockyard.telemetry.tracing import record_error
+
+R = TypeVar("R")
+
+
+async def call_with_retries(
+    work: Callable[[], Awaitable[R]],
+    *,
+    idempotent: bool,
+    attempts_max: int,
+    timeout_seconds: float,
+    first_delay_seconds: float = 0.05,
+    delay_seconds_max: float = 1.0,
+    budget: RetryBudget | None = None,
+    clock: Clock | None = None,
+) -> R:
+    """Run an async call, retrying transient failures with backoff, and return its result or raise its last error.
+
+    Args:
+        work: Makes one attempt.
+        idempotent: If true, every failure of `as_failure` is retried. Otherwise only `UnavailableError` is. An open
+            circuit breaker is never retried.
+        attempts_max: The number of attempts, including the first.
+        timeout_seconds: The time limit for all attempts and delays together.
+        first_delay_seconds: The upper bound of the first random delay. It doubles with each retry.
+        delay_seconds_max: The limit of that bound. A failure's `Retry-After` can make a delay longer.
+        budget: The budget that pays for the retries. Unlimited by default.
+        clock: Defaults to the system clock.
+
+    Raises:
+        UnavailableError: If no attempt had an effect.
+        InDoubtError: If the deadline passed, or any attempt may have had an effect.
+    """
+    if timeout_seconds <= 0:
+        raise UnavailableError("the deadline passed before the first attempt", code="deadline-exceeded")
+    clock = clock or SystemClock()
+    ends_at = clock.monotonic() + timeout_seconds
+    if budget is not None:
+        budget.deposit()
+    jitter = tenacity.wait_random_exponential(first_delay_seconds, delay_seconds_max)
+    retry = tenacity.AsyncRetrying(
+        sleep=clock.sleep,
+        retry=tenacity.retry_if_exception(lambda error: _is_retryable(error, idempotent)),
+        wait=lambda state: max(jitter(state), _last_failure(state).retry_after_seconds or 0.0),
+        stop=lambda state: (
+            state.attempt_number >= attempts_max
+            or clock.monotonic() + state.upcoming_sleep >= ends_at
+            or (budget is not None and not budget.try_withdraw())
+        ),
+        before_sleep=_record_retry,
+        reraise=True,
+    )
+    deadline = asyncio.timeout(timeout_seconds)
+    try:
+        async with deadline:
+            return await _run(retry, work)
+    except TimeoutError as error:
+        if not deadline.expired():
+            raise
+        raise InDoubtError(f"no response within {timeout_seconds:g} seconds", code="deadline-exceeded") from error
+
+
+async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:
+    request, in_doubt = current_request(), False
+    try:
+        async for attempt in retry:
+            number = attempt.retry_state.attempt_number
+            # The context tells the next service that this is a retry, so that it does not multiply the attempts.
+            context = request if number == 1 else replace(request, attempt=number)
+            with attempt, use_request_context(context):
+                try:
+                    return await work()
+                except (InDoubtError, httpx.HTTPError) as error:
+                    in_doubt |= isinstance(as_failure(error), InDoubtError)
+                    raise
+    except UnavailableError as error:
+        if not in_doubt:
+            raise
+        raise InDoubtError(error.message, code=error.code, retry_after_seconds=get_retry_after(error)) from error
+    raise AssertionError("tenacity ends with a result or an error")
+
+
+def _is_retryable(error: BaseException, idempotent: bool) -> bool:
+    failure = as_failure(error)
+    if failure is None or failure.code == "breaker-open":  # An open breaker must fail fast.
+        return False
+    return idempotent or isinstance(error, UnavailableError)
+
+
+def _last_failure(state: tenacity.RetryCallState) -> UnavailableError | InDoubtError:
+    failure = as_failure(state.outcome.exception() if state.outcome else None)
+    assert failure is not None, "only failures are retried"
+    return failure
+
+
+def _record_retry(state: tenacity.RetryCallState) -> None:
+    span = trace.get_current_span()
+    record_error(span, _last_failure(state))
+    span.add_event(names.RETRY, {names.ATTEMPT: state.attempt_number + 1})

@@ -1,0 +1,416 @@
+"""Natural batching (group commit): items that arrive while one batch is in flight form the next batch.
+
+An idle service processes a request immediately, and a loaded one commits a hundred requests together. There is no timer
+and no added latency unless a `linger` policy is given; the batch size follows the load (DeWitt et al., "Implementation
+Techniques for Main Memory Database Systems", SIGMOD 1984). See docs/patterns.md and ADR 7.
+"""
+
+import asyncio
+import math
+from bisect import insort
+from collections import deque
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from contextvars import Context
+from typing import Any, Generic, TypeVar, cast
+
+from opentelemetry import context as otel_context
+from opentelemetry import trace
+
+from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError, UnavailableError
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_context import BACKGROUND_CONTEXT, current_request
+from dockyard.telemetry import metrics
+from dockyard.telemetry.tracing import batch_context, use_context
+
+C = TypeVar("C")
+R = TypeVar("R")
+
+BatchHandler = Callable[[Sequence[C]], Awaitable[Sequence[R | DockyardError]]]
+# Takes the number of queued items and the seconds waited so far. Returns the maximum further wait in seconds.
+LingerPolicy = Callable[[int, float], float]
+
+MONOTONIC = SystemClock().monotonic
+# The event loop's timers have millisecond resolution, so a shorter wait would become a busy loop.
+TIMER_SECONDS_MIN = 0.001
+
+
+class BatchResultPendingError(InDoubtError):
+    """An error that a batch handler returns as a placeholder for an item whose result arrives after the batch.
+
+    Attributes:
+        outcome: A future that resolves to the item's result or error.
+    """
+
+    default_code = "request-in-progress"
+
+    def __init__(self, outcome: "asyncio.Future[Any]") -> None:
+        super().__init__("the request is still in progress; its result will follow")
+        self.outcome = outcome
+
+
+class _BatcherQueueEntry(Generic[C, R]):
+    """One item waiting to be processed in a batch, with the future for its result and its scheduling state.
+
+    Attributes:
+        key: Items with the same key never run in the same batch or concurrently.
+        deadline: The monotonic time after which the item is not started.
+        locked_row: The row whose lock the item waits for. Only items with the same row share a batch.
+    """
+
+    __slots__ = (
+        "deadline",
+        "future",
+        "is_pending",
+        "item",
+        "key",
+        "locked_row",
+        "request",
+        "trace_context",
+        "wait_for_locks",
+    )
+
+    def __init__(
+        self, item: C, future: "asyncio.Future[R] | None", *, deadline: float = math.inf, wait_for_locks: bool = False
+    ) -> None:
+        self.item = item
+        self.future = future
+        self.key: Hashable = None
+        self.deadline = deadline
+        self.wait_for_locks = wait_for_locks
+        self.locked_row: Hashable = None
+        # True if the result arrives after the batch has finished.
+        self.is_pending = False
+        # An offered item has no waiting caller, so it does not expire with the current request.
+        self.request = BACKGROUND_CONTEXT if future is None else current_request()
+        self.trace_context = otel_context.get_current()
+
+
+class Batcher(Generic[C, R]):
+    """A queue that processes submitted items in batches and returns each item's result to its own caller.
+
+    If the handler raises `UnavailableError` or `InDoubtError`, the whole batch fails with that error. Any other
+    exception is attributed to one item: the batch is split in half and retried until that item is isolated. A handler
+    that raises must therefore have committed nothing.
+
+    Args:
+        name: The batcher's name in metrics and error messages.
+        handler: Processes a batch and returns one outcome per item, in order. A `DockyardError` outcome fails only that
+            item. A `BatchResultPendingError` lets the batch finish, but the item's key stays busy until the result
+            arrives.
+        batch_size_max: The maximum number of items in a batch.
+        queue_size_max: The maximum number of queued items.
+        in_flight_max: The maximum number of batches that run concurrently.
+        key: Returns an item's key. Items with the same key run in order, never in one batch or concurrently.
+        on_error: Called when an item from `offer` fails.
+        blocked_handler: Reruns the items for which `handler` returned `LockTimeoutError`, grouped by row, and waits for
+            the lock. `handler` then never has to wait, so a lock delays only the items that need it.
+        blocked_in_flight_max: The maximum number of rows that `blocked_handler` waits for concurrently.
+        rank: Returns an item's sort key; the lowest runs first. The default is arrival order.
+        linger: Delays a batch to collect more items. It is evaluated again on each new item and on `recheck_linger`. It
+            does not apply to full batches, to blocked items, or during `drain`.
+        monotonic: Returns the monotonic time in seconds.
+
+    Attributes:
+        on_dropped: Called for each item that was never started because its caller was cancelled.
+    """
+
+    def __init__(  # noqa: PLR0913  (independent keyword-only options)
+        self,
+        name: str,
+        handler: BatchHandler[C, R],
+        *,
+        batch_size_max: int = 256,
+        queue_size_max: int = 4096,
+        in_flight_max: int = 1,
+        key: Callable[[C], Hashable] | None = None,
+        on_error: Callable[[C, BaseException], None] | None = None,
+        blocked_handler: BatchHandler[C, R] | None = None,
+        blocked_in_flight_max: int = 1,
+        rank: Callable[[C], Any] | None = None,
+        linger: LingerPolicy | None = None,
+        monotonic: Callable[[], float] = MONOTONIC,
+    ) -> None:
+        assert batch_size_max >= 1 and queue_size_max >= 1 and in_flight_max >= 1
+        self.name = name
+        self._size_histogram = metrics.BATCH_SIZE.labels(name)
+        self._duration_histogram = metrics.BATCH_DURATION_SECONDS.labels(name)
+        self._handler = handler
+        self._batch_size_max = batch_size_max
+        self._queue_size_max = queue_size_max
+        self._in_flight_max = in_flight_max
+        self._key = key
+        self._on_error = on_error
+        self._queue: deque[_BatcherQueueEntry[C, R]] = deque()
+        self._busy_keys: set[Hashable] = set()
+        self._busy_rows: set[Hashable] = set()
+        self._blocked_keys: set[Hashable] = set()
+        self._monotonic = monotonic
+        self._rank = rank
+        self._linger = linger
+        self._wakeup = asyncio.Event()
+        self.on_dropped: Callable[[C], None] = lambda item: None
+        self._on_key_released: Callable[[Hashable], None] = lambda key: None
+        self._blocked_batcher: Batcher[C, R] | None = None
+        if blocked_handler is not None:
+            self._blocked_batcher = Batcher(
+                f"{name} (waiting for locks)",
+                blocked_handler,
+                batch_size_max=batch_size_max,
+                queue_size_max=queue_size_max,
+                in_flight_max=blocked_in_flight_max,
+                key=key,
+                rank=rank,
+                monotonic=monotonic,
+            )
+            self._blocked_batcher._on_key_released = self._unblock_key
+        self._workers: set[asyncio.Task[None]] = set()
+        self._pending_results: set[asyncio.Future[Any]] = set()
+        self._closed = False
+
+    async def submit(
+        self, item: C, *, lazy: bool = False, deadline: float = math.inf, wait_for_locks: bool = True
+    ) -> R:
+        """Queue an item for the next batch, wait for that batch, and return the item's result.
+
+        Args:
+            item: The item to pass to the handler.
+            lazy: If true, the item does not trigger a batch. The caller must ensure that another item does.
+            deadline: The monotonic time after which the item is not started.
+            wait_for_locks: If false, a `LockTimeoutError` is raised instead of passing the item to `blocked_handler`.
+
+        Raises:
+            OverloadedError: If the queue is full.
+            UnavailableError: If the batcher is draining, or the item or its request expired in the queue.
+            Exception: The error that the handler returned or raised for this item.
+        """
+        future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
+        self._enqueue(_BatcherQueueEntry(item, future, deadline=deadline, wait_for_locks=wait_for_locks), lazy)
+        try:
+            return await future
+        finally:
+            del future  # Breaks the cycle future -> error -> traceback -> this frame, which keeps the item in memory.
+
+    def offer(self, item: C) -> None:
+        """Queue an item for the next batch without waiting for its result. A failure is passed to `on_error`.
+
+        Raises:
+            UnavailableError: If the batcher is draining or its queue is full.
+        """
+        self._enqueue(_BatcherQueueEntry(item, None), lazy=False)
+
+    def recheck_linger(self) -> None:
+        """Wake a batch that is waiting for more items, so that it decides again whether to start now."""
+        self._wakeup.set()
+
+    async def drain(self) -> None:
+        """Stop accepting items for batch processing, and wait until every item already accepted has its result."""
+        self._closed = True
+        self.recheck_linger()
+        while self._queue or self._workers or self._pending_results:
+            if self._queue:
+                self._ensure_worker()
+            await asyncio.wait({*self._workers, *self._pending_results})
+            if self._blocked_batcher is not None and (
+                blocked_tasks := {*self._blocked_batcher._workers, *self._blocked_batcher._pending_results}
+            ):
+                await asyncio.wait(blocked_tasks)
+        if self._blocked_batcher is not None:
+            await self._blocked_batcher.drain()
+
+    def _enqueue(self, entry: _BatcherQueueEntry[C, R], lazy: bool) -> None:
+        if self._closed:
+            raise UnavailableError(f"{self.name} is shutting down")
+        if self._key is not None:
+            entry.key = self._key(entry.item)
+        if len(self._queue) >= self._queue_size_max:
+            raise OverloadedError(
+                f"the queue of {self.name} is full ({self._queue_size_max} requests); retry later",
+                retry_after_seconds=1.0,
+            )
+        if (rank := self._rank) is None:
+            self._queue.append(entry)
+        else:
+            insort(self._queue, entry, key=lambda queued: rank(queued.item))
+        if self._linger is not None:
+            self.recheck_linger()
+        if not lazy:
+            self._ensure_worker()
+
+    def _ensure_worker(self) -> None:
+        if len(self._workers) < self._in_flight_max:
+            # The worker takes its batch when it first runs, so it includes everything submitted in this event loop
+            # iteration. It serves many requests, so it does not inherit the first caller's context.
+            worker = asyncio.get_running_loop().create_task(self._run_worker(), context=Context())
+            self._workers.add(worker)
+            worker.add_done_callback(self._workers.discard)
+
+    async def _run_worker(self) -> None:
+        while self._queue:
+            if self._linger is not None:
+                await self._wait_for_more_items(self._linger)
+            batch = self._take_batch()
+            if not batch:
+                break
+            await self._process_batch(batch)
+        # The done callback runs later. Until then, a new item would rely on a worker that has already exited.
+        self._workers.discard(cast(asyncio.Task[None], asyncio.current_task()))
+
+    async def _wait_for_more_items(self, linger: LingerPolicy) -> None:
+        started_at = self._monotonic()
+        while 0 < len(self._queue) < self._batch_size_max and not self._closed:
+            seconds = linger(len(self._queue), self._monotonic() - started_at)
+            if seconds <= 0:
+                return
+            self._wakeup.clear()
+            timer = asyncio.get_running_loop().call_later(max(seconds, TIMER_SECONDS_MIN), self._wakeup.set)
+            try:
+                await self._wakeup.wait()
+            finally:
+                timer.cancel()
+
+    async def _process_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> None:
+        locked_row = batch[0].locked_row
+        if locked_row is not None:
+            self._busy_rows.add(locked_row)
+        try:
+            await self._run_with_bisection(batch)
+        finally:
+            self._busy_rows.discard(locked_row)
+            if self._key is not None:
+                self._release_keys([entry.key for entry in batch if not entry.is_pending])
+
+    def _release_keys(self, keys: Sequence[Hashable]) -> None:
+        self._busy_keys.difference_update(keys)
+        for key in keys:
+            self._on_key_released(key)
+
+    def _take_batch(self) -> list[_BatcherQueueEntry[C, R]]:
+        """Remove the next batch from the queue, leaving items whose key or locked row is busy for later.
+
+        Cancelled items are dropped, and expired items fail with `UnavailableError`.
+        """
+        batch: list[_BatcherQueueEntry[C, R]] = []
+        skipped: list[_BatcherQueueEntry[C, R]] = []
+        skipped_keys: set[Hashable] = set()
+        now = self._monotonic()
+        while self._queue and len(batch) < self._batch_size_max:
+            entry = self._queue.popleft()
+            if entry.future is not None and entry.future.done():
+                if entry.future.cancelled():
+                    self.on_dropped(entry.item)
+                continue
+            if entry.deadline <= now or entry.request.is_expired(now):
+                self._resolve(entry, UnavailableError("the deadline expired in the queue", code="deadline-exceeded"))
+                continue
+            if entry.locked_row in self._busy_rows or (batch and entry.locked_row != batch[0].locked_row):
+                skipped.append(entry)
+                continue
+            if self._key is not None:
+                key = entry.key
+                if key in self._busy_keys or key in self._blocked_keys or key in skipped_keys:
+                    skipped_keys.add(key)
+                    skipped.append(entry)
+                    continue
+                self._busy_keys.add(key)
+            # The flag may still be set from the batcher that passed this entry on to wait for a lock.
+            entry.is_pending = False
+            batch.append(entry)
+        self._queue.extendleft(reversed(skipped))
+        return batch
+
+    async def _run_with_bisection(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> None:
+        self._size_histogram.observe(len(batch))
+        parts = [batch]
+        try:
+            with self._duration_histogram.time():
+                while parts:
+                    outcomes = await self._try_batch(parts[-1])
+                    part = parts.pop()
+                    if outcomes is None:
+                        half = len(part) // 2
+                        parts += [part[half:], part[:half]]
+                    else:
+                        self._resolve_all(part, outcomes)
+        except asyncio.CancelledError:
+            for part in parts:
+                self._resolve_all(part, [InDoubtError(f"{self.name} was stopped during a batch")] * len(part))
+            raise
+
+    async def _try_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | BaseException] | None:
+        """Run a batch and return one outcome per item, or None if it must be split to find the failing item."""
+        try:
+            return await self._call_handler(batch)
+        except (UnavailableError, InDoubtError) as error:
+            return [error] * len(batch)
+        except Exception as error:  # noqa: BLE001  (one poison item must not fail the rest of its batch)
+            return [error] if len(batch) == 1 else None
+
+    async def _call_handler(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | DockyardError]:
+        items = [entry.item for entry in batch]
+        shared_context = batch_context([trace.get_current_span(entry.trace_context) for entry in batch])
+        # Baggage belongs to one request, so only an item that runs alone keeps it.
+        with use_context(batch[0].trace_context if len(batch) == 1 else shared_context):
+            outcomes = await self._handler(items)
+        assert len(outcomes) == len(items), f"{self.name} returned {len(outcomes)} outcomes for {len(items)} items"
+        return outcomes
+
+    def _resolve_all(self, batch: Sequence[_BatcherQueueEntry[C, R]], outcomes: Sequence[R | BaseException]) -> None:
+        for entry, outcome in zip(batch, outcomes, strict=True):
+            if isinstance(outcome, BatchResultPendingError):
+                self._resolve_when_done(entry, outcome.outcome)
+            else:
+                self._resolve(entry, outcome)
+
+    def _resolve_when_done(self, entry: _BatcherQueueEntry[C, R], outcome: "asyncio.Future[R | DockyardError]") -> None:
+        """Give a batched item's late result to its caller once `outcome` completes, and let same-key items run."""
+        entry.is_pending = True
+        self._pending_results.add(outcome)
+
+        def on_done(_: object) -> None:
+            self._pending_results.discard(outcome)
+            self._resolve(entry, outcome.result())
+            if self._key is not None:
+                self._release_keys([entry.key])
+                if self._queue:
+                    self._ensure_worker()
+
+        outcome.add_done_callback(on_done)
+
+    def _resolve(self, entry: _BatcherQueueEntry[C, R], outcome: R | BaseException) -> None:
+        if isinstance(outcome, LockTimeoutError) and entry.wait_for_locks and self._blocked_batcher is not None:
+            self._move_to_blocked(entry, outcome, self._blocked_batcher)
+        elif entry.future is None:
+            if isinstance(outcome, BaseException) and self._on_error is not None:
+                self._on_error(entry.item, outcome)
+        elif not entry.future.done():
+            if isinstance(outcome, BaseException):
+                entry.future.set_exception(outcome)
+            else:
+                entry.future.set_result(outcome)
+
+    def _move_to_blocked(
+        self, entry: _BatcherQueueEntry[C, R], lock_error: LockTimeoutError, blocked_batcher: "Batcher[C, R]"
+    ) -> None:
+        """Move a batched item that hit a locked database row to a separate queue whose batches wait for locks.
+
+        Later items with the same key are delayed until it finishes. If the row is unknown, the item gets its own batch.
+        """
+        assert entry.future is not None, "an offered item cannot wait for a lock"
+        if entry.future.done():
+            return
+        entry.locked_row = lock_error.row or entry
+        if self._key is not None:
+            self._blocked_keys.add(entry.key)
+            entry.future.add_done_callback(lambda _: self._unblock_key(entry.key))
+        try:
+            blocked_batcher._enqueue(entry, lazy=False)
+        except UnavailableError as error:
+            entry.future.set_exception(error)
+
+    def _unblock_key(self, key: Hashable) -> None:
+        assert self._blocked_batcher is not None, "only a batcher with a blocked_handler blocks keys"
+        if key in self._blocked_batcher._busy_keys:
+            return  # The caller was cancelled but its item still runs. A retry would wait for that item's locks.
+        self._blocked_keys.discard(key)
+        if self._queue:
+            self._ensure_worker()

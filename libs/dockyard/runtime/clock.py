@@ -1,0 +1,77 @@
+"""Injectable clocks, and the id generator and random numbers that application code uses."""
+
+import asyncio
+import os
+import time
+from datetime import UTC, datetime
+from typing import Protocol
+
+from dockyard.runtime.ids import RANDOM_BYTES, sortable_id
+
+
+class Clock(Protocol):
+    """A source of time that tests can replace with a fake."""
+
+    def now(self) -> datetime:
+        """Return the current time in UTC. It can jump backwards when the system clock is adjusted."""
+        ...
+
+    def unix_ms(self) -> int:
+        """Return the current time in milliseconds since the Unix epoch."""
+        ...
+
+    def monotonic(self) -> float:
+        """Return a time in seconds that never decreases, for measuring durations."""
+        ...
+
+    async def sleep(self, seconds: float) -> None:
+        """Suspend the current task for the given number of seconds."""
+        ...
+
+
+class SystemClock:
+    """The `Clock` implementation that reads the operating system's clocks."""
+
+    def now(self) -> datetime:
+        """Return the current time in UTC."""
+        return datetime.now(UTC)
+
+    def unix_ms(self) -> int:
+        """Return the current time in milliseconds since the Unix epoch."""
+        return time.time_ns() // 1_000_000
+
+    def monotonic(self) -> float:
+        """Return the operating system's monotonic time in seconds."""
+        return time.monotonic()
+
+    async def sleep(self, seconds: float) -> None:
+        """Sleep for the given number of seconds, or raise `CancelledError` if the task was already cancelled."""
+        raise_if_cancelled()
+        await asyncio.sleep(seconds)
+
+
+def raise_if_cancelled() -> None:
+    """Raise `CancelledError` if the current task was cancelled but is still running.
+
+    A client library cleans up after a cancellation, and an error in that cleanup replaces the `CancelledError`. A retry
+    loop would then continue forever, and the code that cancelled it would wait forever.
+    """
+    task = asyncio.current_task()
+    if task is not None and task.cancelling():
+        raise asyncio.CancelledError
+
+
+class IdGenerator:
+    """A generator of unique ids that sort by creation time."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+
+    def new(self, prefix: str) -> str:
+        """Return a new unique id that starts with `prefix` and sorts by creation time."""
+        return sortable_id(prefix, self._clock.unix_ms(), os.urandom(RANDOM_BYTES))
+
+
+def random_fraction() -> float:
+    """Return a uniformly distributed random number in the range [0, 1)."""
+    return int.from_bytes(os.urandom(4)) / 2**32

@@ -1,0 +1,141 @@
+"""The request context that is propagated between services: deadline, priority and attempt number.
+
+The deadline is sent as the remaining time: as the call's timeout in gRPC, and in `Prefer: wait` (RFC 7240 §4.3) in
+HTTP. The priority is sent as an RFC 9218 urgency in both. Each service rejects an expired request before it starts the
+work.
+
+Work that outlives its request (a saga, a batch, a background task) runs with `BACKGROUND_CONTEXT`, so a compensation
+never inherits the deadline of its action. See docs/patterns.md and ADR 21.
+"""
+
+import math
+import re
+from collections.abc import Iterable
+from contextvars import ContextVar
+from enum import IntEnum
+
+import msgspec
+
+from dockyard.errors import UnavailableError
+from dockyard.runtime.clock import SystemClock
+
+# The ASGI extension through which the HTTP server passes a connection's default context to the application.
+REQUEST_CONTEXT_EXTENSION = "dockyard.request"
+PRIORITY_HEADER = "priority"
+ATTEMPT_HEADER = "dockyard-attempt"
+_URGENCY_PATTERN = re.compile(r"(?:^|,)\s*u=([0-7])")
+_ATTEMPT_PATTERN = re.compile(r"[1-9][0-9]{0,3}")
+_monotonic = SystemClock().monotonic
+
+
+class Priority(IntEnum):
+    """A request's priority for load shedding, as an RFC 9218 §4.1 urgency: lower values are more urgent."""
+
+    # Admin actions, health checks, confirmations and compensations. These bypass circuit breakers and bulkheads.
+    CRITICAL = 0
+    NORMAL = 3
+    # Lists, exports and timelines. These are shed first.
+    SHEDDABLE = 6
+
+
+class ClientDisconnectFlag:
+    """A flag that records a client's disconnection, shared by all requests on that connection."""
+
+    __slots__ = ("is_disconnected",)
+
+    def __init__(self) -> None:
+        self.is_disconnected = False
+
+
+_ALWAYS_CONNECTED = ClientDisconnectFlag()
+
+
+class RequestContext(msgspec.Struct, frozen=True):
+    """The deadline, priority and attempt number of the request that is being handled.
+
+    Attributes:
+        deadline: The time, on this process's monotonic clock, at which the client stops waiting.
+        priority: Determines which requests are shed first under overload.
+        attempt: 1 for the first attempt, and higher for retries.
+        client: The state of the client's connection.
+    """
+
+    deadline: float = math.inf
+    priority: Priority = Priority.NORMAL
+    attempt: int = 1
+    client: ClientDisconnectFlag = _ALWAYS_CONNECTED
+
+    @property
+    def remaining_seconds(self) -> float:
+        """The seconds left until the request's deadline: 0 if it has passed, infinity if there is none."""
+        return max(self.deadline - _monotonic(), 0.0)
+
+    def is_expired(self, now: float) -> bool:
+        """Return True if the client has disconnected or the request's deadline has passed at monotonic `now`."""
+        return self.client.is_disconnected or self.deadline <= now
+
+    def raise_if_expired(self) -> None:
+        """Raise `UnavailableError` if the client has disconnected or the request's deadline has passed."""
+        if self.client.is_disconnected or (self.deadline != math.inf and self.deadline <= _monotonic()):
+            raise UnavailableError(
+                "the request's deadline expired or its client disconnected", code="deadline-exceeded"
+            )
+
+    @property
+    def headers(self) -> tuple[tuple[str, str], ...]:
+        """The headers that forward the request's priority and attempt number to another service, unless default."""
+        headers = []
+        if self.priority is not Priority.NORMAL:
+            headers.append((PRIORITY_HEADER, f"u={self.priority.value}"))
+        if self.attempt > 1:
+            headers.append((ATTEMPT_HEADER, str(self.attempt)))
+        return tuple(headers)
+
+
+BACKGROUND_CONTEXT = RequestContext()
+_current: ContextVar[RequestContext] = ContextVar("request", default=BACKGROUND_CONTEXT)
+current_request = _current.get
+
+
+class use_request_context:  # noqa: N801  (named like `suppress`; a generator would cost each request a microsecond)
+    """A context manager that sets the current request's deadline, priority and attempt number for a block."""
+
+    __slots__ = ("_context", "_token")
+
+    def __init__(self, context: RequestContext) -> None:
+        self._context = context
+
+    def __enter__(self) -> None:
+        self._token = _current.set(self._context)
+
+    def __exit__(self, *_: object) -> None:
+        _current.reset(self._token)
+
+
+def set_request_context(context: RequestContext) -> None:
+    """Set the current request's deadline, priority and attempt number for the rest of the asyncio task."""
+    _current.set(context)
+
+
+def parse_priority(urgency: str) -> Priority:
+    """Parse an RFC 9218 `Priority` header into the nearest `Priority`, or `NORMAL` if it is malformed."""
+    match = _URGENCY_PATTERN.search(urgency)
+    if match is None:
+        return Priority.NORMAL
+    return min(Priority, key=lambda priority: abs(priority - int(match[1])))
+
+
+def parse_request_context(
+    headers: Iterable[tuple[str, str | bytes]], deadline: float, priority: Priority
+) -> RequestContext:
+    """Build a request's context (deadline, priority, attempt number) from the headers that another service sent.
+
+    `priority` is the default for calls that have no priority header.
+    """
+    attempt = 1
+    for name, value in headers:
+        if name == PRIORITY_HEADER:
+            priority = parse_priority(str(value))
+        elif name == ATTEMPT_HEADER and _ATTEMPT_PATTERN.fullmatch(str(value)):
+            attempt = int(value)
+    return RequestContext(deadline, priority, attempt)

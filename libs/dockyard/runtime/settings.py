@@ -1,0 +1,297 @@
+"""Service settings, built on pydantic-settings.
+
+A setting comes from the variable `<PREFIX><FIELD>`, or from the file that `<PREFIX><FIELD>_FILE` names, which is how
+container platforms pass secrets. A variable with the prefix that matches no field is an error, so a misspelt name is
+noticed. Field descriptions are published in docs/configuration.md.
+"""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+
+from pydantic import Field, ValidationError, ValidationInfo, field_validator
+from pydantic.fields import FieldInfo
+from pydantic_core import PydanticCustomError
+from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
+
+from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
+from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
+
+SECRET_FILE_CHARACTERS_MAX = 65_536
+
+S = TypeVar("S", bound="Settings")
+
+
+class InvalidSettingsError(Exception):
+    """An error that lists all invalid settings, one per line, without their values, which may be secrets."""
+
+
+@dataclass(frozen=True, slots=True)
+class _UnusableSecretFile:
+    """A placeholder for a setting whose secret file (`_FILE` variable) cannot be used; validation reports why."""
+
+    reason: str
+
+
+class _SecretFileAndUnknownEnvSource(PydanticBaseSettingsSource):
+    """A settings source that reads secrets from the files in `_FILE` variables and flags unknown variables."""
+
+    def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
+        variable = f"{self.config['env_prefix']}{field_name.upper()}"
+        if variable in os.environ:
+            return _UnusableSecretFile(f"{variable} is also set; remove one of the two"), field_name, False
+        return _read_secret(os.environ[f"{variable}_FILE"]), field_name, False
+
+    def __call__(self) -> dict[str, Any]:
+        prefix, fields = self.config["env_prefix"], self.settings_cls.model_fields
+        values: dict[str, Any] = {}
+        for variable, value in os.environ.items():
+            name = variable.removeprefix(prefix).lower()
+            if not variable.startswith(prefix) or name in fields:
+                continue
+            if variable.isupper() and (field := name.removesuffix("_file")) in fields:
+                values[field] = self.get_field_value(fields[field], field)[0]
+            else:
+                values[name] = value
+        return values
+
+
+class Settings(BaseSettings):
+    """Base class of all settings. Each service's class sets its own `env_prefix`."""
+
+    model_config = SettingsConfigDict(
+        env_prefix="DOCKYARD_SERVICE_", frozen=True, extra="forbid", hide_input_in_errors=True
+    )
+
+    @classmethod
+    def settings_customise_sources(
+        cls,
+        settings_cls: type[BaseSettings],
+        init_settings: PydanticBaseSettingsSource,
+        env_settings: PydanticBaseSettingsSource,
+        dotenv_settings: PydanticBaseSettingsSource,
+        file_secret_settings: PydanticBaseSettingsSource,
+    ) -> tuple[PydanticBaseSettingsSource, ...]:
+        """Return the default pydantic-settings sources plus one for secret files (`_FILE`) and unknown variables."""
+        return (
+            init_settings,
+            _SecretFileAndUnknownEnvSource(settings_cls),
+            env_settings,
+            dotenv_settings,
+            file_secret_settings,
+        )
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _reject_unusable_file(cls, value: object) -> object:
+        if isinstance(value, _UnusableSecretFile):
+            raise PydanticCustomError("unusable_file", "{reason}", {"reason": value.reason})
+        return value
+
+
+class DatabaseSettings(Settings):
+    """A settings class with only the database URL, which is all that a schema migration needs."""
+
+    database_url: str = Field(
+        pattern=r"^postgres(ql)?://",
+        repr=False,
+        description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
+    )
+
+    @field_validator("database_url", "redis_url", check_fields=False)
+    @classmethod
+    def _validate_url(cls, url: str) -> str:
+        if not is_parseable_url(url):
+            raise PydanticCustomError("server_url", MALFORMED_URL_MESSAGE)
+        return url
+
+
+class ServiceSettings(DatabaseSettings):
+    """The settings that all services share: ports, database, Redis, TLS, logging and shutdown."""
+
+    redis_url: str = Field(
+        default="",
+        pattern=r"^((rediss?|unix)://.*)?$",
+        repr=False,
+        description="URL of the Redis message broker. If empty, the service publishes and consumes no events.",
+    )
+    redis_namespace: str = Field(
+        default="",
+        pattern=r"^[A-Za-z0-9._-]{0,64}$",
+        validate_default=True,
+        description="Prefix of all Redis keys, required with `REDIS_URL`. Must be the same in all services of one"
+        " installation, and differ from that of any other installation on the same Redis.",
+    )
+    host: str = Field(default="127.0.0.1", description="Address to listen on. `::` listens on all interfaces.")
+    http_port: int = Field(ge=1, le=65535, description="Port of the REST API, its documentation and the health checks.")
+    grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the gRPC API. 0 disables it.")
+    admin_http_port: int = Field(
+        ge=1, le=65535, description="Port of `/metrics` and the admin REST API. Do not expose it to clients."
+    )
+    admin_grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the admin gRPC API. 0 disables it.")
+    root_path: str = Field(
+        default="",
+        pattern=r"^(/[A-Za-z0-9._~-]+)*$",
+        description="Path prefix that a proxy strips before it forwards to the REST API, such as `/shop`.",
+    )
+    forwarded_allow_ips: str = Field(
+        default="127.0.0.1",
+        description="Comma-separated addresses or networks of the proxies whose `X-Forwarded-For` and"
+        " `X-Forwarded-Proto` are trusted.",
+    )
+    cors_origins: str = Field(
+        default="",
+        description="Comma-separated origins that may call the REST API from a browser, such as"
+        " `https://shop.example`. If empty, CORS is disabled.",
+    )
+    http_body_timeout_seconds: float = Field(
+        default=30, gt=0, le=3600, description="How long a client may take to send a request body."
+    )
+    http_parser: Literal["h11", "httptools"] = Field(
+        default="h11",
+        description="HTTP parser of the REST API. `httptools` needs less CPU but accepts headers of any size: use it"
+        " only behind a proxy that limits them.",
+    )
+    tls_directory: str = Field(
+        default="",
+        description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS (mTLS) on the gRPC and admin"
+        " ports.",
+    )
+    log_level: str = Field(
+        default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
+    )
+    database_pool_size: int = Field(default=8, ge=1, le=100, description="Size of the database connection pool.")
+    shutdown_delay_seconds: float = Field(
+        default=0,
+        ge=0,
+        le=300,
+        description="How long a stopping process keeps serving while `/readyz` returns 503, so that load balancers"
+        " can remove it.",
+    )
+    drain_seconds: float = Field(
+        default=10.0, gt=0, le=300, description="How long a stopping process waits for work in flight to finish."
+    )
+    reuse_port: bool = Field(
+        default=False,
+        description="Let a new process bind the same ports before this one stops, for restarts without downtime.",
+    )
+    failpoint: str = Field(
+        default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
+    )
+
+    @field_validator("redis_namespace")
+    @classmethod
+    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
+        # There is no default: two installations that shared it would execute each other's orders.
+        if info.data.get("redis_url") and not namespace:
+            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
+        return namespace
+
+    @property
+    def grpc_connection_options(self) -> GrpcServerConnectionOptions:
+        """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
+        return GrpcServerConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
+
+
+class RetentionSettings(ServiceSettings):
+    """The settings for how long a service keeps idempotency keys and order history, and how often it purges."""
+
+    idempotency_key_retention_days: float = Field(
+        default=7,
+        gt=0,
+        le=3650,
+        description="How long an `Idempotency-Key` is stored. During this time, a duplicate request has no effect.",
+    )
+    transaction_history_retention_days: float = Field(
+        default=90,
+        gt=0,
+        le=3650,
+        description="How long the timeline and deduplication records of a finished order are stored. Must be longer"
+        " than any order takes, and the same in all services.",
+    )
+    purge_interval_seconds: float = Field(
+        default=60, gt=0, le=86_400, description="Interval between purges of expired records."
+    )
+
+
+class ParticipantSettings(RetentionSettings):
+    """The settings of a service that takes part in distributed transactions: coordinator address and timeouts."""
+
+    coordinator_address: str = Field(
+        default="",
+        description="`host:port` of the order service's gRPC API. If empty, expired holds are not resolved and the"
+        " records of finished orders are not purged.",
+    )
+    hold_lease_seconds: float = Field(
+        default=60,
+        gt=0,
+        le=86_400,
+        description="How long a TCC hold lasts before the service asks the coordinator for the outcome. A command can"
+        " override it.",
+    )
+    prepared_tx_resolve_after_seconds: float = Field(
+        default=30,
+        ge=0,
+        le=86_400,
+        description="How long a two-phase transaction stays prepared before the service asks the coordinator for the"
+        " outcome.",
+    )
+    hold_resolve_interval_seconds: float = Field(
+        default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
+    )
+
+
+def load_settings(cls: type[S]) -> S:
+    """Read and validate a settings class from environment variables.
+
+    Raises:
+        InvalidSettingsError: If a setting is missing, unknown or invalid.
+    """
+    try:
+        return cls()
+    except ValidationError as error:
+        prefix = cls.model_config["env_prefix"]
+        problems = [
+            _format_problem(prefix + "_".join(map(str, detail["loc"])).upper(), detail["type"], detail["msg"])
+            for detail in error.errors()
+        ]
+        raise InvalidSettingsError("invalid settings:\n  " + "\n  ".join(problems)) from None
+
+
+def load_database_url(cls: type[ServiceSettings]) -> str:
+    """Read only a service's database URL from the environment, which is all that a migration needs.
+
+    Raises:
+        InvalidSettingsError: If the URL is missing or invalid.
+    """
+
+    class MigrationSettings(DatabaseSettings):
+        model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
+
+    return load_settings(MigrationSettings).database_url
+
+
+def _read_secret(path: str) -> str | _UnusableSecretFile:
+    try:
+        with Path(path).open(encoding="utf-8") as file:
+            value = file.read(SECRET_FILE_CHARACTERS_MAX + 1)
+    except OSError as error:
+        return _UnusableSecretFile(f"{path} cannot be read ({error.strerror})")
+    except UnicodeDecodeError:
+        return _UnusableSecretFile(f"{path} is not UTF-8 text")
+    if len(value) > SECRET_FILE_CHARACTERS_MAX:
+        return _UnusableSecretFile(f"{path} is longer than {SECRET_FILE_CHARACTERS_MAX} characters")
+    return value.rstrip("\r\n")
+
+
+def _format_problem(variable: str, error_type: str, message: str) -> str:
+    match error_type:
+        case "extra_forbidden":
+            return f"{variable} is not a setting of this service; remove it or correct its name"
+        case "missing":
+            return f"{variable} is missing; set it"
+        case "unusable_file":
+            return f"{variable}_FILE: {message}"
+        case _:
+            return f"{variable}: {message}"

@@ -1,0 +1,709 @@
+"""The saga executor, which runs steps, records their results and resumes sagas after a crash.
+
+The pure state machine in `dockyard.saga.state_machine` decides from the saga's log what to do next. This module does
+the I/O. Orchestrated sagas, TCC and two-phase commit all run on it.
+
+A saga waits for a durable log write at four points: its start (in the caller's transaction), the decision to run the
+pivot, the decision to compensate or to park, and its end. Step results are written lazily, because a participant
+returns its stored result when a command is repeated. A pivot or last compensation whose effect is in the log's own
+database commits together with its log entries (`dockyard.saga.local_step_commit`). The writes of many sagas share one
+transaction (group commit).
+
+Each saga has a single writer. The process that starts a saga runs it under its lease, and the log checks the lease's
+fencing token on every write. When the process stops or its lease expires, the remaining replicas take over its sagas.
+See docs/coordination.md and docs/replicas.md.
+"""
+
+import asyncio
+import zlib
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import dataclass, field
+from functools import reduce
+
+from msgspec.structs import replace
+
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, UnavailableError
+from dockyard.participant.barrier import Operation
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
+from dockyard.saga.definition import Saga, SagaCommand, Step
+from dockyard.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
+from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog
+from dockyard.saga.log_entries import (
+    CANCEL_REQUESTED,
+    AnyLogEntry,
+    CancelRequested,
+    Ended,
+    Parked,
+    PivotDecided,
+    Started,
+    StepDone,
+    StepFailed,
+    TakenOver,
+    UndoDone,
+    UndoFailed,
+)
+from dockyard.saga.state_machine import (
+    COMPENSATED,
+    COMPLETED,
+    ExecutorInstruction,
+    RunStepInstruction,
+    SagaPhase,
+    SagaState,
+    UndoStepInstruction,
+    WriteLogInstruction,
+    apply,
+    fold,
+    next_actions,
+)
+from dockyard.saga.step_invoker import SagaParticipant, StepInvoker, call_failpoints
+from dockyard.saga.tracing import SagaSpanRecorder
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import current_traceparent
+
+# The number of sagas that one process runs at once, at about 10 KiB of memory each. The rest wait in the saga log.
+IN_FLIGHT_MAX = 2000
+# A sweep searches the saga log, page by page, for unfinished sagas that no live replica runs. It also runs at once when
+# a replica joins or leaves.
+SWEEP_INTERVAL_SECONDS = 2.0
+SWEEP_PAGE_SIZE = 500
+# After this time any replica may take over an orphaned saga. The replica that the hash ring assigns it to may lack the
+# capacity or the saga's definition.
+ORPHAN_GRACE_SECONDS = 3 * SWEEP_INTERVAL_SECONDS
+REJOIN_DELAY_SECONDS = 1.0
+# Step results are written with the next durable entry, or after at most twice this interval. A saga that finishes
+# within one interval writes its log only at the pivot and at its end.
+FLUSH_INTERVAL_SECONDS = 0.5
+LOG_BATCH_SIZE_MAX = 256
+
+log = get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _SagaRunState:
+    """The in-memory state of one running saga, including the log entries that are not durable yet.
+
+    Attributes:
+        owner_token: The fencing token at the start of the run. The run must stop if the process's token changes.
+        is_takeover: True if another run of this saga may have sent commands before.
+        started_at: The start of this run, on the monotonic clock.
+        seq: The sequence number of the last entry, durable or not.
+        unsaved: The entries that are not durable yet.
+        queued: True while a background flush waits in the writer's queue.
+        stale: True once this run must not write to the log any more.
+        local_commit: A command to commit in one transaction with its log entries.
+        locally_committed: True from the success of `local_commit` until its entries are applied to `state`.
+        local_commit_tried: True once a local commit was attempted. Each run attempts at most one.
+    """
+
+    instance: SagaInstance
+    saga: Saga
+    owner_token: int
+    is_takeover: bool
+    started_at: float
+    trace: SagaSpanRecorder
+    state: SagaState = field(default_factory=SagaState)
+    seq: int = 0
+    unsaved: list[LogRecord] = field(default_factory=list)
+    queued: bool = False
+    stale: bool = False
+    local_commit: LocalStepCommit | None = None
+    locally_committed: bool = False
+    local_commit_tried: bool = False
+
+
+# The log writes that have failpoints. "entries" matches every batch, regardless of its entry types.
+DURABLE_WRITES = ("entries", "TakenOver", "PivotDecided", "UndoDecided", "Parked", "Ended")
+
+# The reasons for a fenced write: the process noticed that its lease had expired, or the log rejected the write.
+LEASE_EXPIRED, TAKEN_OVER = "lease-expired", "taken-over"
+
+SagaStopHook = Callable[[SagaInstance, SagaState], None]
+
+
+def saga_failpoints(saga: Saga) -> tuple[str, ...]:
+    """Return the names of a saga's failpoints (fault injection hooks), around each step call and log write."""
+    writes = tuple(f"saga.{when}-write:{write}" for write in DURABLE_WRITES for when in ("before", "after"))
+    return (*call_failpoints(saga), *writes)
+
+
+class SagaExecutor:
+    """The executor that runs sagas to completion and takes over those of failed replicas.
+
+    Run `run` as a background task. Any number of processes may share one saga log.
+
+    Args:
+        sagas: Every saga definition, including older versions that may still have unfinished instances.
+        participants: The participants, by the name that commands use.
+        saga_log: The durable store of sagas and their entries.
+        membership: Provides this process's lease and fencing token, and the list of live replicas.
+        clock: The source of time and delays.
+        in_flight_max: The maximum number of sagas that this process runs at once.
+        on_stop: Called when a saga has ended or is parked, after that entry is durable.
+        committer: Commits a step together with its log entries, if both are in the same database.
+    """
+
+    def __init__(
+        self,
+        sagas: Mapping[str, Saga],
+        participants: Mapping[str, SagaParticipant],
+        saga_log: SagaLog,
+        membership: ClusterMembership,
+        clock: Clock,
+        *,
+        in_flight_max: int = IN_FLIGHT_MAX,
+        on_stop: SagaStopHook = lambda instance, state: None,
+        committer: LocalStepCommitter | None = None,
+    ) -> None:
+        for saga in sagas.values():
+            declare(*saga_failpoints(saga))
+            for outcome in (COMPLETED, COMPENSATED, PARKED):
+                metrics.SAGAS_FINISHED.labels(saga.name, outcome)
+        for reason in (LEASE_EXPIRED, TAKEN_OVER):
+            metrics.SAGA_WRITES_FENCED.labels(reason)
+        self._sagas = {(saga.name, saga.version): saga for saga in sagas.values()}
+        self._semaphores = {
+            saga.name: asyncio.Semaphore(saga.concurrency_max)
+            for saga in sagas.values()
+            if saga.concurrency_max is not None
+        }
+        self._invoker = StepInvoker(participants, clock)
+        self._log = saga_log
+        self._membership = membership
+        self._clock = clock
+        self._name = IdGenerator(clock).new("run")
+        self._in_flight_max = in_flight_max
+        self._on_stop = on_stop
+        self._committer = committer
+        self._runs: dict[str, _SagaRunState] = {}
+        self._ending_count = 0
+        self._group: asyncio.TaskGroup | None = None
+        self._unknown_definitions: set[tuple[str, int]] = set()
+        # When each orphaned saga that is left to another replica was first seen. Each sweep rebuilds this.
+        self._orphaned_since: dict[str, float] = {}
+        self._sweep_lock = asyncio.Lock()
+        self._writer: Batcher[_SagaRunState, None] = Batcher(
+            "saga log",
+            self._write,
+            batch_size_max=LOG_BATCH_SIZE_MAX,
+            queue_size_max=4 * in_flight_max,
+            key=lambda run: run.instance.saga_id,
+        )
+
+    def start(self, instances: Sequence[SagaInstance]) -> None:
+        """Start running new sagas in the background, once the database transaction that created them has committed.
+
+        A saga is skipped if this process is at capacity or no longer holds the saga's fencing token. A later sweep for
+        orphaned sagas, here or on another replica, starts it.
+        """
+        token = self._membership.token
+        for instance in instances:
+            if instance.owner_token == token:
+                self._start_run(instance, (), is_takeover=False)
+
+    @property
+    def saga_ids(self) -> Collection[str]:
+        """The ids of the sagas that this process is running."""
+        return self._runs.keys()
+
+    @property
+    def cancellable_saga_ids(self) -> Collection[str]:
+        """The ids of the sagas running in this process that can still be cancelled.
+
+        Such a saga is before its pivot (the point of no return), and is neither compensating nor already cancelled.
+        """
+        return [
+            saga_id
+            for saga_id, run in self._runs.items()
+            if run.state.phase is SagaPhase.RUNNING and run.state.cancel is None
+        ]
+
+    def request_cancel(self, saga_id: str, reason: str, code: str = CANCEL_REQUESTED) -> None:
+        """Request the cancellation of a saga that this process is running.
+
+        The saga compensates unless its pivot may have been applied. The request is ignored if the saga does not run
+        here, has ended or is already cancelled.
+        """
+        run = self._runs.get(saga_id)
+        if run is not None and run.state.outcome is None and run.state.cancel is None:
+            self._append(run, CancelRequested(reason, code))
+
+    async def resume(self, saga_id: str) -> None:
+        """Continue a parked saga in this process right after an operator has resumed it.
+
+        Does nothing if this process has no lease or no free capacity. The periodic search for orphaned sagas then picks
+        it up.
+        """
+        if self._group is not None:
+            await self._take_over([saga_id])
+
+    async def run(self) -> None:
+        """Join the cluster of replicas and run sagas until cancelled, joining again whenever the lease is lost."""
+        while True:
+            try:
+                await self._membership.join()
+                await self._run_as_member()
+            except* (UnavailableError, InDoubtError) as errors:
+                log.warning("saga executor paused; rejoining the cluster", extra={"error": str(errors.exceptions[0])})
+            await self._clock.sleep(REJOIN_DELAY_SECONDS)
+
+    async def drain(self) -> None:
+        """Flush the queued saga log writes and release the lease, so that other replicas take over the sagas."""
+        await self._writer.drain()
+        await self._membership.leave()
+
+    async def _run_as_member(self) -> None:
+        """Run this replica's sagas until it loses its cluster membership lease.
+
+        The loss raises `UnavailableError` inside an `ExceptionGroup`.
+        """
+        try:
+            async with asyncio.TaskGroup() as group:
+                self._group = group
+                self._membership.changed.clear()
+                group.create_task(self._flush_periodically())
+                group.create_task(self._sweep_periodically())
+                group.create_task(self._sweep_on_membership_change())
+                try:
+                    await self._membership.keep_alive()
+                finally:
+                    # Start no new run while the tasks are being cancelled. A sweep finds sagas created meanwhile.
+                    self._group = None
+        finally:
+            self._runs.clear()
+
+    async def _sweep_periodically(self) -> None:
+        while True:
+            await self._sweep()
+            await self._clock.sleep(SWEEP_INTERVAL_SECONDS)
+
+    async def _sweep_on_membership_change(self) -> None:
+        """Search for orphaned sagas to take over whenever a replica joins or leaves the cluster."""
+        while True:
+            await self._membership.changed.wait()
+            self._membership.changed.clear()
+            await self._sweep()
+
+    async def _flush_periodically(self) -> None:
+        """Write buffered saga log entries in the background, so that timelines show the progress of slow sagas."""
+        while True:
+            await self._clock.sleep(FLUSH_INTERVAL_SECONDS)
+            cutoff = self._clock.monotonic() - FLUSH_INTERVAL_SECONDS
+            for run in self._runs.values():
+                if run.unsaved and run.started_at <= cutoff:
+                    self._queue_flush(run)
+
+    async def _sweep(self) -> None:
+        """Take over unfinished sagas that no replica runs, because their owner failed or had no capacity."""
+        async with self._sweep_lock:
+            orphaned_since, self._orphaned_since = self._orphaned_since, {}
+            after: str | None = ""
+            try:
+                while after is not None and len(self._runs) < self._in_flight_max:
+                    after = await self._sweep_page(after, orphaned_since)
+            except (UnavailableError, InDoubtError) as error:
+                log.warning("sweep for orphaned sagas failed", extra={"error": error.message})
+
+    async def _sweep_page(self, after: str, orphaned_since: Mapping[str, float]) -> str | None:
+        """Take over the eligible sagas in one page of unfinished sagas, and return the next page's cursor.
+
+        Returns None after the last page.
+        """
+        # Read before the query. A replica that joins during the query is missing from the excluded owners, and must
+        # count as new even if the membership is updated meanwhile.
+        highest_token = self._membership.highest_token
+        owners = await self._log.list_unfinished(after, SWEEP_PAGE_SIZE, self._membership.peer_tokens)
+        token = self._membership.token
+        adoptable = (
+            saga_id
+            for saga_id, owner_token in owners.items()
+            if owner_token == token
+            or self._should_take_over(saga_id, orphaned_since, has_just_joined=owner_token > highest_token)
+        )
+        await self._take_over([*adoptable])
+        return max(owners) if len(owners) == SWEEP_PAGE_SIZE else None
+
+    def _should_take_over(self, saga_id: str, orphaned_since: Mapping[str, float], *, has_just_joined: bool) -> bool:
+        """Return whether this process should take over a saga whose owner does not appear to be alive.
+
+        It should if the hash ring assigns the saga to it, or if the saga has been orphaned for the grace period. This
+        call records when the saga was first seen orphaned. `has_just_joined` means that the owner joined after this
+        process last read the membership. That owner is presumed alive, so only the grace period applies.
+        """
+        if self._membership.is_owner(saga_id) and not has_just_joined:
+            return True
+        now = self._clock.monotonic()
+        since = self._orphaned_since[saga_id] = orphaned_since.get(saga_id, now)
+        return now - since >= ORPHAN_GRACE_SECONDS
+
+    async def _take_over(self, saga_ids: Sequence[str]) -> None:
+        idle = [saga_id for saga_id in saga_ids if saga_id not in self._runs]
+        stored_sagas = await self._log.load(idle) if idle else {}
+        for stored in stored_sagas.values():
+            # The saga may be parked or ended after this load. The takeover's write then conflicts, and the run stops.
+            if stored.status not in {PARKED, ENDED}:
+                self._start_run(stored.instance, stored.records, is_takeover=True)
+
+    def _start_run(self, instance: SagaInstance, records: Sequence[LogRecord], *, is_takeover: bool) -> None:
+        token = self._membership.token
+        if self._group is None or not token:
+            return
+        if instance.saga_id in self._runs or len(self._runs) >= self._in_flight_max:
+            return
+        saga = self._find_definition(instance)
+        if saga is None:
+            return
+        run = _SagaRunState(instance, saga, token, is_takeover, self._clock.monotonic(), SagaSpanRecorder(instance))
+        self._runs[instance.saga_id] = run
+        metrics.SAGAS_RUNNING.set(len(self._runs))
+        self._group.create_task(self._drive(run, records))
+
+    def _find_definition(self, instance: SagaInstance) -> Saga | None:
+        """Return the definition that a saga instance started with, or None if this process does not have it.
+
+        The saga then waits for a replica that has the definition.
+        """
+        key = (instance.saga, instance.version)
+        if key not in self._sagas and key not in self._unknown_definitions:
+            self._unknown_definitions.add(key)
+            log.error(
+                "saga definition is unknown; leaving its sagas to other replicas",
+                extra={"saga": instance.saga, "version": instance.version},
+            )
+        return self._sagas.get(key)
+
+    async def _drive(self, run: _SagaRunState, records: Sequence[LogRecord]) -> None:
+        """Run one saga until it ends or is parked.
+
+        An error stops only this saga. The next sweep recovers it from its log.
+        """
+        set_request_context(BACKGROUND_CONTEXT)
+        extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name}
+        try:
+            with run.trace.run_span(run.owner_token, records):
+                await self._begin_or_recover(run, records)
+                async with self._concurrency_slot(run):
+                    while not run.stale and (actions := next_actions(run.saga, run.state)):
+                        await self._perform(run, actions)
+        except asyncio.CancelledError:
+            self._queue_flush(run)
+            raise
+        except DockyardError as error:
+            run.stale = True
+            log.warning("saga run stopped; the next sweep recovers it", extra={**extra, "error": error.message})
+        except Exception:  # The outermost loop of one saga: a bug here must not stop the other sagas.
+            run.stale = True
+            log.exception("saga run failed unexpectedly; the next sweep recovers it", extra=extra)
+        finally:
+            self._runs.pop(run.instance.saga_id, None)
+            metrics.SAGAS_RUNNING.set(len(self._runs))
+
+    def _concurrency_slot(self, run: _SagaRunState) -> AbstractAsyncContextManager[None]:
+        """Return a context manager that limits how many sagas of the same definition run at once in this process.
+
+        It does nothing if the definition has no limit. A recovered saga that has already attempted a step also bypasses
+        the limit, because it may hold locks that the running sagas wait for.
+        """
+        semaphore = self._semaphores.get(run.saga.name)
+        return nullcontext() if semaphore is None or run.state.steps else semaphore
+
+    async def _begin_or_recover(self, run: _SagaRunState, records: Sequence[LogRecord]) -> None:
+        """Start a new saga's log, or rebuild the saga's state from its existing log.
+
+        If this process is taking the saga over, it then logs that durably, so that the previous owner can no longer
+        write.
+        """
+        if records:
+            run.state = fold(record.entry for record in records)
+            run.seq = records[-1].seq
+        else:
+            self._append(run, Started())
+        if run.is_takeover:
+            log.info("saga taken over", extra={"saga_id": run.instance.saga_id, "entries": len(records)})
+            await self._append_durably(run, TakenOver(self._name))
+
+    async def _perform(self, run: _SagaRunState, actions: Sequence[ExecutorInstruction]) -> None:
+        first = actions[0]
+        if plan := self._plan_local_commit(run, actions):
+            await self._commit_locally(run, *plan)
+        elif isinstance(first, WriteLogInstruction):
+            await self._append_durably(run, first.entry)
+        elif len(actions) == 1:
+            await self._attempt(run, first)
+        else:
+            async with asyncio.TaskGroup() as group:
+                for action in actions:
+                    group.create_task(self._attempt(run, action))
+
+    def _plan_local_commit(
+        self, run: _SagaRunState, actions: Sequence[ExecutorInstruction]
+    ) -> tuple[Step, Operation, list[AnyLogEntry]] | None:
+        """Return a saga's next step, operation and log entries if one database transaction can commit them all.
+
+        Otherwise return None. Only the pivot (the point of no return) and the last compensation qualify, and only if
+        they write to the saga log's database. A run attempts at most one such commit.
+        """
+        if self._committer is None or run.local_commit_tried or len(actions) > 1:
+            return None
+        entries: list[AnyLogEntry]
+        match actions[0]:
+            case WriteLogInstruction(entry=PivotDecided(step=name) as decision):
+                operation, entries = Operation.DO, [decision, StepDone(name, {})]
+            case UndoStepInstruction(step=name):
+                operation, entries = Operation.UNDO, [UndoDone(name, {})]
+            case _:
+                return None
+        match next_actions(run.saga, reduce(apply, entries, run.state)):
+            case (WriteLogInstruction(entry=Ended() as end),):
+                entries.append(end)
+            case _ if operation is Operation.UNDO:
+                return None
+        step = run.saga.step(name)
+        return (step, operation, entries) if self._is_local(run, step, operation) else None
+
+    def _is_local(self, run: _SagaRunState, step: Step, operation: Operation) -> bool:
+        """Return whether a saga step writes to the database that holds the saga log, so both can commit together."""
+        if self._committer is None:
+            return False
+        try:
+            return self._build_command(run, step, operation).participant == self._committer.participant
+        except Exception:  # noqa: BLE001  # The attempt builds the command again and reports the error.
+            return False
+
+    def _build_command(self, run: _SagaRunState, step: Step, operation: Operation) -> SagaCommand:
+        make_command = step.do if operation is Operation.DO else step.compensation
+        assert make_command is not None, f"step {step.name} has no compensation"
+        return make_command(run.instance.input, run.state.results)
+
+    async def _commit_locally(
+        self, run: _SagaRunState, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]
+    ) -> None:
+        """Execute a saga step and write its saga log entries in one database transaction.
+
+        If the step is not committed, the saga's state is unchanged and the step runs later as an ordinary command.
+        """
+        state_before, last_seq = run.state, run.seq
+        now = self._clock.now()
+        records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, start=last_seq + 1)]
+        context = self._invoker.build_context(run.instance, state_before, step, operation, 1)
+        log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
+        run.local_commit_tried = True  # Set first: there is no second local attempt, whatever the outcome.
+        failpoint_names = [
+            f"write:{entry.wire_name}" for entry in entries if not isinstance(entry, StepDone | UndoDone)
+        ]
+        failpoint_names.append(f"call:{step.name}.{operation}")
+        for failpoint_name in failpoint_names:
+            failpoint(f"saga.before-{failpoint_name}")
+        with run.trace.attempt_span(step, operation, 1, is_remote=False):
+            run.local_commit = LocalStepCommit(
+                self._build_command(run, step, operation), context, log_append, current_traceparent()
+            )
+            await self._writer.submit(run)
+        run.local_commit = None
+        if not run.locally_committed:
+            return
+        for failpoint_name in failpoint_names:
+            failpoint(f"saga.after-{failpoint_name}")
+        for entry in entries:
+            run.trace.record(entry)
+        # Entries appended during the commit reused the sequence numbers of the committed entries. Append them again
+        # with new numbers, unless the saga has ended.
+        concurrent_entries = [record.entry for record in run.unsaved if record.seq > last_seq]
+        run.state, run.seq, run.unsaved, run.locally_committed = (
+            reduce(apply, entries, state_before),
+            records[-1].seq,
+            [],
+            False,
+        )
+        if isinstance(entries[-1], Ended):
+            self._report_stop(run)
+            return
+        for entry in concurrent_entries:
+            self._append(run, entry)
+
+    async def _append_durably(self, run: _SagaRunState, entry: AnyLogEntry) -> None:
+        """Append an entry to the saga's log, and wait until it and all earlier entries are durable.
+
+        If the entry ends or parks the saga, this also logs that, counts it in the metrics and calls `on_stop`.
+        """
+        entry_type = entry.wire_name
+        self._append(run, entry)
+        failpoint(f"saga.before-write:{entry_type}")
+        if isinstance(entry, Ended):
+            await self._write_final_entry(run)
+        else:
+            await self._writer.submit(run)
+        failpoint(f"saga.after-write:{entry_type}")
+        if isinstance(entry, Ended | Parked):
+            self._report_stop(run)
+
+    async def _write_final_entry(self, run: _SagaRunState) -> None:
+        """Write the log entry that ends a saga, delaying it to share a batch with another running saga's write.
+
+        No client waits for this entry. If all running sagas are ending, it is written at once.
+        """
+        self._ending_count += 1
+        try:
+            await self._writer.submit(run, lazy=self._ending_count < len(self._runs))
+        finally:
+            self._ending_count -= 1
+
+    def _report_stop(self, run: _SagaRunState) -> None:
+        state = run.state
+        extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name, "outcome": state.outcome or PARKED}
+        if state.undo is not None:
+            extra |= {"code": state.undo.code, "step": state.undo.step}
+        if state.parked is not None:
+            log.error("saga parked", extra={**extra, "reason": state.parked})
+        else:
+            log.info("saga ended", extra=extra)
+        metrics.SAGAS_FINISHED.labels(run.saga.name, state.outcome or PARKED).inc()
+        self._on_stop(run.instance, state)
+
+    async def _attempt(self, run: _SagaRunState, action: ExecutorInstruction) -> None:
+        """Attempt a saga step's action or compensation once, after its backoff delay, and log the outcome.
+
+        The outcome is appended to the saga log at once, so the log shows which steps of a parallel group are still
+        pending. A failure that does not change the state is dropped, so the log does not grow during an outage.
+        """
+        assert isinstance(action, RunStepInstruction | UndoStepInstruction)
+        if run.state.step_state(action.step).unreachable:
+            action = replace(action, delay_seconds=action.delay_seconds * _jitter_factor(run.instance.saga_id))
+        state, step = run.state, run.saga.step(action.step)
+        if action.delay_seconds > 0:
+            await self._clock.sleep(action.delay_seconds)
+        operation = Operation.DO if isinstance(action, RunStepInstruction) else Operation.UNDO
+        with run.trace.attempt_span(
+            step, operation, action.attempt, is_remote=not self._is_local(run, step, operation)
+        ):
+            entry = await self._invoker.attempt(run.instance, run.saga, state, action)
+        if isinstance(entry, StepFailed) and self._should_wait_for_outage(run, entry.step):
+            entry = replace(entry, awaits_recovery=True)
+        if isinstance(entry, StepFailed | UndoFailed) and apply(run.state, entry) == run.state:
+            return
+        self._append(run, entry)
+
+    def _should_wait_for_outage(self, run: _SagaRunState, step: str) -> bool:
+        """Return whether a saga should keep waiting for an unreachable participant instead of compensating.
+
+        This applies to a step's last attempt before the pivot, within the saga's `outage_wait_seconds`.
+        """
+        is_last = run.state.step_state(step).unreachable_attempts + 1 >= run.saga.step(step).retry.attempts_max
+        is_within_outage_wait = self._clock.monotonic() < run.started_at + run.saga.outage_wait_seconds
+        return is_last and run.state.phase is SagaPhase.RUNNING and is_within_outage_wait
+
+    def _append(self, run: _SagaRunState, entry: AnyLogEntry) -> None:
+        run.state = apply(run.state, entry)
+        run.trace.record(entry)
+        run.seq += 1
+        run.unsaved.append(LogRecord(run.seq, self._clock.now(), entry))
+
+    def _queue_flush(self, run: _SagaRunState) -> None:
+        """Queue a background write of a saga's buffered log entries, unless one is already queued.
+
+        The write includes every entry that is appended before its batch starts.
+        """
+        if run.queued or run.stale:
+            return
+        run.queued = True
+        try:
+            self._writer.offer(run)
+        except (OverloadedError, UnavailableError):
+            run.queued = False  # The next durable write includes these entries.
+
+    async def _write(self, runs: Sequence[_SagaRunState]) -> Sequence[DockyardError | None]:
+        """Write the buffered log entries of a batch of sagas, and return an error or None for each saga.
+
+        This also executes any steps that commit together with their entries. Every log write of the executor goes
+        through here, so two writes of one saga never overlap.
+        """
+        appends, commits = {}, {}
+        for run in runs:
+            run.queued = False
+            saga_id = run.instance.saga_id
+            run.stale = run.stale or self._is_fenced_off(run)
+            if run.stale or run.locally_committed:
+                continue
+            if run.local_commit is not None:
+                commits[saga_id] = _with_earlier_records(run.local_commit, run.unsaved)
+            elif run.unsaved:
+                appends[saga_id] = LogAppendRequest(saga_id, tuple(run.unsaved), run.owner_token)
+        failpoint("saga.before-write:entries")
+        failure, committed_ids = await self._try_local_commits(list(commits.values()), list(appends.values()))
+        # If the local commits did not write the plain appends, write those in a separate transaction.
+        conflicts = await self._log.write(list(appends.values())) if appends and committed_ids is None else ()
+        failpoint("saga.after-write:entries")
+        for run in runs:
+            if run.instance.saga_id in commits:
+                # Clear it here, so that a flush that was queued meanwhile does not repeat the local commit.
+                run.local_commit = None
+                run.locally_committed = committed_ids is not None and run.instance.saga_id in committed_ids
+        return [
+            failure
+            if run.instance.saga_id in commits
+            else self._finish_write(run, appends.get(run.instance.saga_id), conflicts)
+            for run in runs
+        ]
+
+    def _is_fenced_off(self, run: _SagaRunState) -> bool:
+        """Return whether the lease of a saga run has expired, so that another replica may own the saga now.
+
+        If it has, and the run has unsaved log entries, this also counts a fenced write in the metrics.
+        """
+        if run.owner_token == self._membership.token:
+            return False
+        if run.unsaved:
+            metrics.SAGA_WRITES_FENCED.labels(LEASE_EXPIRED).inc()
+        return True
+
+    async def _try_local_commits(
+        self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
+    ) -> tuple[DockyardError | None, Collection[str] | None]:
+        """Commit a batch of saga steps with their log entries, and return the error and the committed saga ids.
+
+        The error is None unless the database was unavailable or the commit is in doubt; an unexpected exception is only
+        logged. The ids are None if no transaction is known to have committed.
+        """
+        if not commits:
+            return None, None
+        assert self._committer is not None, "a local commit requires a committer"
+        try:
+            return None, await self._committer.commit(commits, appends)
+        except (UnavailableError, InDoubtError) as error:
+            return error, None
+        except Exception:  # A bug. Fall back to ordinary commands, whose retries are bounded and reported.
+            log.exception(
+                "local commit failed; running the saga steps separately",
+                extra={"sagas": [commit.log_append.saga_id for commit in commits]},
+            )
+            return None, None
+
+    def _finish_write(
+        self, run: _SagaRunState, log_append: LogAppendRequest | None, conflicts: Collection[str]
+    ) -> DockyardError | None:
+        if log_append is not None and log_append.saga_id not in conflicts:
+            del run.unsaved[: len(log_append.records)]
+            return None
+        if log_append is not None:
+            metrics.SAGA_WRITES_FENCED.labels(TAKEN_OVER).inc()
+        run.stale = run.stale or log_append is not None
+        return ConflictError("this process no longer owns the saga", code="saga-ownership-lost") if run.stale else None
+
+
+def _with_earlier_records(local_commit: LocalStepCommit, unsaved: Sequence[LogRecord]) -> LocalStepCommit:
+    first = local_commit.log_append.records[0].seq
+    records = (*(record for record in unsaved if record.seq < first), *local_commit.log_append.records)
+    return replace(local_commit, log_append=replace(local_commit.log_append, records=records))
+
+
+def _jitter_factor(saga_id: str) -> float:
+    """Return a factor from 0.5 to 1 for a saga's retry delay, derived from the saga's id.
+
+    This spreads out the retries of sagas that wait for the same participant.
+    """
+    return 0.5 + zlib.crc32(saga_id.encode()) / 2**33

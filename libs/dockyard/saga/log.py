@@ -1,0 +1,141 @@
+"""The saga log interface: durable, append-only storage of sagas, with fencing against stale writers.
+
+See docs/coordination.md and docs/replicas.md.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Protocol
+
+import msgspec
+from opentelemetry.context import Context
+
+from dockyard.saga.log_entries import AnyLogEntry, Ended, ForceClosed, Parked, Resumed, Skipped, TakenOver, UndoDecided
+from dockyard.saga.state_machine import FORCED
+
+RUNNING = "running"
+COMPENSATING = "compensating"
+PARKED = "parked"
+ENDED = "ended"
+# A marker that is never stored. A resumed saga is running or compensating, depending on its earlier entries.
+RESUMED = "resumed"
+
+
+class SagaInstance(msgspec.Struct, frozen=True):
+    """One execution of a saga definition, with its input, its trace context and its owner.
+
+    Attributes:
+        saga_id: The unique id of the instance.
+        saga: The name of the definition.
+        version: The version of the definition.
+        input: The value that the steps build their commands from.
+        traceparent: The W3C trace context of the request that started the saga.
+        started_at: When the saga was created.
+        trace_context: The request's full context, with tracestate and baggage. It is not stored.
+        owner_token: The fencing token of the process that may write the saga's log (`dockyard.cluster`). With 0, any
+            process may take the saga over.
+    """
+
+    saga_id: str
+    saga: str
+    version: int
+    input: Any
+    traceparent: str
+    started_at: datetime
+    trace_context: Context | None = None
+    owner_token: int = 0
+
+
+class LogRecord(msgspec.Struct, frozen=True):
+    """A saga log entry with its sequence number and timestamp."""
+
+    seq: int
+    at: datetime
+    entry: AnyLogEntry
+
+
+class StoredSaga(msgspec.Struct, frozen=True):
+    """A saga instance as loaded from storage, with its status and its whole log, oldest entry first."""
+
+    instance: SagaInstance
+    status: str
+    records: Sequence[LogRecord]
+
+
+class LogAppendRequest(msgspec.Struct, frozen=True):
+    """A list of records to append to one saga's log, with the writer's fencing token.
+
+    The log rejects the append unless `owner_token` owns the saga. A `TakenOver` entry transfers the ownership to that
+    token. Admin actions use token 0, which skips the check and leaves the saga without an owner.
+    """
+
+    saga_id: str
+    records: Sequence[LogRecord]
+    owner_token: int = 0
+
+    @property
+    def is_takeover(self) -> bool:
+        """True if the records to append include a `TakenOver` entry, which makes the writer the saga's owner."""
+        return any(isinstance(record.entry, TakenOver) for record in self.records)
+
+
+def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
+    """Return the (status, outcome, parked reason) that new log records give a saga, or None if unchanged.
+
+    The caller must resolve the status `RESUMED`: it means compensating if the whole log contains `UndoDecided`, and
+    running otherwise.
+    """
+    for record in reversed(records):
+        match record.entry:
+            case Ended(outcome=outcome):
+                return ENDED, outcome, ""
+            case ForceClosed():
+                return ENDED, FORCED, ""
+            case Parked(reason=reason):
+                return PARKED, "", reason
+            case UndoDecided():
+                return COMPENSATING, "", ""
+            case Resumed() | Skipped():
+                return RESUMED, "", ""
+    return None
+
+
+class LogConflictError(Exception):
+    """Error raised when a saga log write loses to another writer.
+
+    Another process owns the sagas in `saga_ids`, or has written different entries with the same sequence numbers.
+    """
+
+    def __init__(self, saga_ids: Collection[str]) -> None:
+        super().__init__(*saga_ids)
+        self.saga_ids = saga_ids
+
+
+class SagaLog(Protocol):
+    """The interface of the durable, append-only log that sagas are recovered from.
+
+    A successful write survives a crash. If two processes write to the same saga, one of them gets a conflict.
+    """
+
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
+        """Append records to the logs of many sagas in one transaction, and return the ids that conflicted.
+
+        Writing the same records again changes nothing. A saga conflicts if another process owns it, or if its log has a
+        different entry with one of the sequence numbers. Its log is then unchanged, and the other sagas are still
+        written.
+        """
+        ...
+
+    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
+        """Return one page of the sagas that are neither ended nor parked, as owner tokens by saga id.
+
+        The page is in id order and starts after the id `after`. Sagas owned by `excluded_owners` are omitted.
+        """
+        ...
+
+    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
+        """Load sagas with their whole logs, keyed by saga id.
+
+        Unknown ids are omitted, and so are sagas that this process cannot decode, such as those of a newer release.
+        """
+        ...

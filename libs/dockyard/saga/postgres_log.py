@@ -1,0 +1,319 @@
+"""The PostgreSQL saga log: the tables `sagas` and `saga_log` in the coordinating service's database.
+
+Fencing tokens and unique sequence numbers ensure a single writer for each saga. See docs/replicas.md.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+import msgspec
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.saga.log import (
+    COMPENSATING,
+    RESUMED,
+    RUNNING,
+    LogAppendRequest,
+    LogConflictError,
+    LogRecord,
+    SagaInstance,
+    StoredSaga,
+    status_after,
+)
+from dockyard.saga.log_entries import AnyLogEntry
+from dockyard.telemetry.logs import get_logger
+
+SAGA_DDL = (
+    """
+    CREATE TABLE sagas (
+        saga_id text COLLATE "C" PRIMARY KEY,
+        saga text COLLATE "C" NOT NULL,
+        version int NOT NULL,
+        status text COLLATE "C" NOT NULL DEFAULT 'running'
+            CHECK (status IN ('running', 'compensating', 'parked', 'ended')),
+        input jsonb NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
+        started_at timestamptz NOT NULL,
+        updated_at timestamptz NOT NULL,
+        outcome text COLLATE "C" NOT NULL DEFAULT '',
+        parked_reason text COLLATE "C" NOT NULL DEFAULT '',
+        owner_token bigint NOT NULL DEFAULT 0
+    ) WITH (fillfactor = 70)
+    """,
+    "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'compensating')",
+    "CREATE INDEX sagas_parked ON sagas (updated_at) WHERE status = 'parked'",
+    """
+    CREATE TABLE saga_log (
+        saga_id text COLLATE "C" NOT NULL,
+        seq int NOT NULL,
+        at timestamptz NOT NULL,
+        entry jsonb NOT NULL,
+        PRIMARY KEY (saga_id, seq)
+    )
+    """,
+)
+
+# Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
+INSERT_SAGAS = text(
+    """
+    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token)
+    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token
+      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens)
+           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token)
+    ON CONFLICT (saga_id) DO NOTHING
+    """
+).bindparams(
+    *text_arrays("saga_ids", "sagas", "inputs", "traceparents"),
+    *integer_arrays("versions"),
+    *timestamp_arrays("started_at"),
+    *bigint_arrays("owner_tokens"),
+)
+
+# Appends entries to many logs. An existing entry is left unchanged and is missing from the row count.
+INSERT_RECORDS = text(
+    """
+    INSERT INTO saga_log (saga_id, seq, at, entry)
+    SELECT saga_id, seq, at, entry::jsonb
+      FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
+    ON CONFLICT DO NOTHING
+    """
+).bindparams(
+    *text_arrays("saga_ids", "entries"),
+    *integer_arrays("seqs"),
+    *timestamp_arrays("times"),
+)
+
+# The fencing check: returns the sagas that the writer no longer owns. A concurrent takeover inserts an entry with the
+# same sequence number as the writer's, so only one of the two can commit.
+SELECT_FENCED_OFF = text(
+    """
+    SELECT saga_id FROM unnest(:saga_ids, :owner_tokens) AS own (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
+     WHERE sagas.owner_token IS DISTINCT FROM own.owner_token
+    """
+).bindparams(*text_arrays("saga_ids"), *bigint_arrays("owner_tokens"))
+
+# Updates the status and the owner. An ended saga makes no more payments, so the card is removed from its input.
+SET_STATUS = text(
+    """
+    UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
+                     parked_reason = new.parked_reason, owner_token = new.owner_token,
+                     updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
+                     input = CASE new.status WHEN 'ended' THEN input - 'card' ELSE input END
+      FROM unnest(:saga_ids, :statuses, :outcomes, :reasons, :times, :owner_tokens)
+           AS new (saga_id, status, outcome, parked_reason, at, owner_token)
+     WHERE sagas.saga_id = new.saga_id
+    """
+).bindparams(
+    *text_arrays("saga_ids", "statuses", "outcomes", "reasons"),
+    *timestamp_arrays("times"),
+    *bigint_arrays("owner_tokens"),
+)
+
+# Returns the sagas whose log already has a different entry with one of these sequence numbers.
+SELECT_CONFLICTS = text(
+    """
+    SELECT DISTINCT saga_id
+      FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
+      JOIN saga_log AS existing USING (saga_id, seq)
+     WHERE existing.entry <> new.entry::jsonb OR existing.at <> new.at
+    """
+).bindparams(*text_arrays("saga_ids", "entries"), *integer_arrays("seqs"), *timestamp_arrays("times"))
+
+# Returns the given sagas that have decided to compensate.
+SELECT_COMPENSATING = text(
+    "SELECT DISTINCT saga_id FROM saga_log WHERE saga_id = ANY(:saga_ids) AND entry->>'type' = 'UndoDecided'"
+).bindparams(*text_arrays("saga_ids"))
+
+# Uses the partial index `sagas_unfinished`.
+SELECT_UNFINISHED = text(
+    """
+    SELECT saga_id, owner_token FROM sagas
+     WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:excluded_owners)
+     ORDER BY saga_id LIMIT :limit
+    """
+).bindparams(*bigint_arrays("excluded_owners"))
+SELECT_BY_ID = text(
+    """
+    SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token FROM sagas
+     WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
+    """
+).bindparams(*text_arrays("saga_ids"))
+SELECT_RECORDS = text(
+    "SELECT saga_id, seq, at, entry::text FROM saga_log WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id, seq"
+).bindparams(*text_arrays("saga_ids"))
+
+_decode_entry = msgspec.json.Decoder(AnyLogEntry).decode
+# Raised when decoding a saga or entry type that this process does not know. A newer release may have written it.
+DECODE_ERRORS = (LookupError, msgspec.MsgspecError)
+
+log = get_logger(__name__)
+
+
+async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> None:
+    """Insert new sagas in the caller's transaction, ignoring those that already exist.
+
+    Pass them to `SagaExecutor.start` after the transaction has committed.
+    """
+    if instances:
+        await connection.execute(
+            INSERT_SAGAS,
+            {
+                "saga_ids": [instance.saga_id for instance in instances],
+                "sagas": [instance.saga for instance in instances],
+                "versions": [instance.version for instance in instances],
+                "inputs": [msgspec.json.encode(instance.input).decode() for instance in instances],
+                "traceparents": [instance.traceparent for instance in instances],
+                "started_at": [instance.started_at for instance in instances],
+                "owner_tokens": [instance.owner_token for instance in instances],
+            },
+        )
+
+
+async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
+    """Append records to saga logs and update each saga's status and owner, in the caller's transaction.
+
+    When a saga ends, the payment card is removed from its stored input.
+
+    Raises:
+        LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.
+    """
+    # Sorted, so that two coordinators that write at the same time cannot deadlock.
+    columns = _record_columns(sorted(appends, key=lambda log_append: log_append.saga_id))
+    if await connection.count(INSERT_RECORDS, columns) < len(columns["seqs"]):
+        # Rare: this is a retry after an in-doubt commit, or another replica has written to the log.
+        conflicts = (await connection.execute(SELECT_CONFLICTS, columns)).column()
+        if conflicts:
+            raise LogConflictError(conflicts)
+    if (fence_params := _fence_params(appends)) and (
+        fenced_off := (await connection.execute(SELECT_FENCED_OFF, fence_params)).column()
+    ):
+        raise LogConflictError(fenced_off)
+    await _set_status(connection, appends)
+
+
+def _fence_params(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
+    """Return the SQL parameters for checking that a writer still owns the sagas whose logs it appends to.
+
+    Takeovers and operators' writes are not checked. The dict is empty if no append needs the check.
+    """
+    owned = [log_append for log_append in appends if log_append.owner_token and not log_append.is_takeover]
+    return (
+        {
+            "saga_ids": [log_append.saga_id for log_append in owned],
+            "owner_tokens": [log_append.owner_token for log_append in owned],
+        }
+        if owned
+        else {}
+    )
+
+
+def _record_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
+    records = [(log_append.saga_id, record) for log_append in appends for record in log_append.records]
+    return {
+        "saga_ids": [saga_id for saga_id, _ in records],
+        "seqs": [record.seq for _, record in records],
+        "times": [record.at for _, record in records],
+        "entries": [msgspec.json.encode(record.entry).decode() for _, record in records],
+    }
+
+
+async def _set_status(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
+    changed = [
+        (log_append.saga_id, *(status or (None, "", "")), log_append.records[-1].at, log_append.owner_token)
+        for log_append in appends
+        if (status := status_after(log_append.records)) is not None or log_append.is_takeover
+    ]
+    if changed:
+        saga_ids, statuses, outcomes, reasons, times, owner_tokens = map(list, zip(*changed, strict=True))
+        if RESUMED in statuses:
+            statuses = await _resolve_resumed_statuses(connection, saga_ids, statuses)
+        await connection.execute(
+            SET_STATUS,
+            {
+                "saga_ids": saga_ids,
+                "statuses": statuses,
+                "outcomes": outcomes,
+                "reasons": reasons,
+                "times": times,
+                "owner_tokens": owner_tokens,
+            },
+        )
+
+
+async def _resolve_resumed_statuses(
+    connection: Connection, saga_ids: list[str], statuses: list[str | None]
+) -> list[str | None]:
+    """Replace the placeholder status `RESUMED` with each saga's status before parking: running or compensating."""
+    resumed = [saga_id for saga_id, status in zip(saga_ids, statuses, strict=True) if status == RESUMED]
+    compensating = set((await connection.execute(SELECT_COMPENSATING, {"saga_ids": resumed})).column())
+    return [
+        status if status != RESUMED else COMPENSATING if saga_id in compensating else RUNNING
+        for saga_id, status in zip(saga_ids, statuses, strict=True)
+    ]
+
+
+class PostgresSagaLog:
+    """A saga log stored in PostgreSQL.
+
+    Args:
+        database: The database with the tables of `SAGA_DDL`.
+        input_types: The type to decode each saga's input into, by the name of the saga's definition.
+    """
+
+    def __init__(self, database: Database, input_types: Mapping[str, type]) -> None:
+        self._database = database
+        self._input_types = input_types
+        self._unreadable: set[tuple[str, int]] = set()
+
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
+        """Append records to many saga logs in one transaction, and return the ids of the sagas that conflicted."""
+        rejected: set[str] = set()
+        while remaining := [log_append for log_append in appends if log_append.saga_id not in rejected]:
+            try:
+                async with self._database.transaction() as connection:
+                    await append_records(connection, remaining)
+                break
+            except LogConflictError as conflict:
+                rejected.update(conflict.saga_ids)
+        return rejected
+
+    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
+        """Return one page of the sagas that are neither ended nor parked, as owner tokens by saga id."""
+        async with self._database.read() as connection:
+            params = {"after": after, "limit": limit, "excluded_owners": list(excluded_owners)}
+            return dict(map(tuple, await connection.execute(SELECT_UNFINISHED, params)))
+
+    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
+        """Load sagas with their whole logs, omitting those that do not exist or cannot be decoded."""
+        async with self._database.read() as connection:
+            rows = await connection.execute(SELECT_BY_ID, {"saga_ids": list(saga_ids)})
+            return {stored.instance.saga_id: stored for stored in await self._load_records(connection, rows)}
+
+    async def _load_records(self, connection: Connection, rows: Sequence[Any]) -> list[StoredSaga]:
+        records: dict[str, list[Any]] = {row[0]: [] for row in rows}
+        for saga_id, *record in await connection.execute(SELECT_RECORDS, {"saga_ids": list(records)}):
+            records[saga_id].append(record)
+        return [stored for row in rows if (stored := self._decode_saga(row, records[row.saga_id])) is not None]
+
+    def _decode_saga(self, row: Any, records: Sequence[Any]) -> StoredSaga | None:
+        """Decode a saga and its log from database rows, or return None if that fails.
+
+        The failure is logged once for each version of a saga definition.
+        """
+        try:
+            decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in records]
+            return StoredSaga(self._decode_instance(*row), row.status, decoded)
+        except DECODE_ERRORS:
+            if (row.saga, row.version) not in self._unreadable:
+                self._unreadable.add((row.saga, row.version))
+                log.exception("saga log cannot decode a saga", extra={"saga_id": row.saga_id, "saga": row.saga})
+            return None
+
+    def _decode_instance(
+        self, saga_id: str, saga: str, version: int, _: str, body: str, traceparent: str, at: Any, owner_token: int
+    ) -> SagaInstance:
+        saga_input: Any = msgspec.json.decode(body, type=self._input_types[saga])
+        return SagaInstance(saga_id, saga, version, saga_input, traceparent, at, owner_token=owner_token)

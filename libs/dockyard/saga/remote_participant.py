@@ -1,0 +1,346 @@
+"""The coordinator's gRPC client for a saga participant, which sends commands in batches over streams.
+
+Commands that arrive while a call is in flight form the next batch. See ADR 32.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.grpc_command_execution import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
+from dockyard.resilience.call_policy import CallPolicy
+from dockyard.resilience.deadline import Deadline
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.batching import Batcher, BatchHandler, BatchResultPendingError
+from dockyard.runtime.clock import Clock
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.telemetry import metrics
+from dockyard.telemetry.tracing import save_context
+from dockyard.v1 import participant_pb2
+
+# The upper limit of a call's timeout, whatever the deadlines of its commands.
+CALL_TIMEOUT_SECONDS_MAX = 10.0
+# Keeps a message well below the server's size limit, and bounds how long a command waits for the rest of its batch.
+COMMANDS_PER_CALL_MAX = 128
+# Commands that may wait for a call. Further commands fail with `OverloadedError`, and their sagas retry.
+QUEUED_COMMANDS_MAX = 8192
+
+# Concurrent calls that may wait for row locks: one for each prepare, and one for all commands that need the same row.
+LOCK_WAIT_CALLS_MAX = 64
+# The fraction of a prepare's remaining time in which the participant may vote yes. The rest is left for the response. A
+# yes vote that arrives too late keeps its rows locked until the coordinator retries or aborts.
+VOTE_DEADLINE_FRACTION = 0.9
+
+OPERATIONS_TO_PROTO = {operation: proto_value for proto_value, operation in OPERATIONS_FROM_PROTO.items()}
+MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class ParticipantGrpcTypes:
+    """The generated gRPC types of one participant, and the functions that fill its command messages.
+
+    Attributes:
+        stub: The stub class of the participant's service.
+        request: The request message of the unary batch call.
+        stream_request: The request message of the command stream.
+        command: The message of a single command.
+        trail: The request message for a transaction's audit trail.
+        field_builders: For each operation, a function from a command's body to the message's fields, except `context`.
+    """
+
+    stub: Callable[..., Any]
+    request: type
+    stream_request: type
+    command: type
+    trail: type
+    field_builders: Mapping[Operation, Callable[[Any], Mapping[str, Any]]]
+
+
+CommandOutcome = dict[str, str] | DockyardError
+"""The summary of a result that the saga log stores, or the command's error."""
+SendCommands = Callable[[Sequence[Any], float], Awaitable[Sequence[Any]]]
+
+
+class _PendingCommand(msgspec.Struct, frozen=True):
+    """A saga command's protobuf message, queued or in flight to a participant, with the deadline of its caller."""
+
+    message: Any
+    deadline: Deadline
+
+
+class RemoteParticipant:
+    """A saga participant in another process, which receives batched commands over gRPC streams.
+
+    Each command succeeds or fails independently of its batch.
+
+    Actions and completions (confirms and compensations) use separate queues and streams, and completions bypass the
+    circuit breaker. A command that waits for a lock therefore never delays the command that releases it. A command that
+    finds a row locked fails at once, and is sent again in a separate call, with the other commands that need that row.
+
+    A prepared transaction holds locks, so commits and rollbacks have their own queue and do not wait for other calls.
+
+    Args:
+        policy: The circuit breaker and the hedging policy for this participant.
+        contract: The participant's message types.
+        call: Sends a batch of command messages with a timeout in seconds, and returns their results in order.
+        clock: The source of time for deadlines.
+        calls_in_flight_max: The maximum number of concurrent calls for actions, and separately for completions.
+    """
+
+    def __init__(
+        self,
+        policy: CallPolicy,
+        contract: ParticipantGrpcTypes,
+        call: SendCommands,
+        clock: Clock,
+        calls_in_flight_max: int,
+    ) -> None:
+        self.name = name = policy.peer
+        self._policy = policy
+        self._contract = contract
+        self._call = call
+        self._clock = clock
+        self._action_batcher = self._create_batcher(f"call {name}", self._execute_with_breaker, calls_in_flight_max)
+        self._completion_batcher = self._create_batcher(
+            f"call {name} to finish", self._execute_hedged, calls_in_flight_max
+        )
+        self._decision_batcher = self._create_batcher(
+            f"call {name} to decide", self._execute_hedged, LOCK_WAIT_CALLS_MAX
+        )
+        # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
+        # commit.
+        self._prepare_batcher: Batcher[_PendingCommand, dict[str, str]] = Batcher(
+            f"call {name} to prepare",
+            self._prepare,
+            batch_size_max=1,
+            queue_size_max=QUEUED_COMMANDS_MAX,
+            in_flight_max=LOCK_WAIT_CALLS_MAX,
+            key=_batch_key,
+            monotonic=clock.monotonic,
+        )
+
+    def _create_batcher(
+        self, name: str, execute: BatchHandler[_PendingCommand, dict[str, str]], in_flight_max: int
+    ) -> Batcher[_PendingCommand, dict[str, str]]:
+        return Batcher(
+            name,
+            execute,
+            batch_size_max=COMMANDS_PER_CALL_MAX,
+            queue_size_max=QUEUED_COMMANDS_MAX,
+            in_flight_max=in_flight_max,
+            key=_batch_key,
+            blocked_handler=self._execute_waiting_for_locks,
+            blocked_in_flight_max=LOCK_WAIT_CALLS_MAX,
+            monotonic=self._clock.monotonic,
+        )
+
+    async def drain(self) -> None:
+        """Stop accepting saga commands for the remote service, and wait for those that are queued or in flight."""
+        for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
+            await batcher.drain()
+
+    async def execute(self, command: SagaCommand, context: CommandContext) -> dict[str, str]:
+        """Send a saga command to the remote service in the next batch, and return the string fields of its result.
+
+        Raises:
+            RejectedError: If the participant rejects the command.
+            UnavailableError: If the command had no effect and can be retried.
+            InDoubtError: If the command may have taken effect.
+        """
+        trace_context = save_context()
+        message = self._contract.command(
+            context=participant_pb2.CommandContext(
+                transaction_id=command.transaction_id,
+                step=command.name,
+                operation=OPERATIONS_TO_PROTO[command.operation],
+                attempt=context.attempt,
+                mode=MODES_TO_PROTO[command.mode],
+                traceparent=trace_context.get("traceparent", ""),
+                tracestate=trace_context.get("tracestate", ""),
+                baggage=trace_context.get("baggage", ""),
+            ),
+            **self._contract.field_builders[command.operation](command.body),
+        )
+        return await self._select_batcher(command).submit(
+            _PendingCommand(message, context.deadline), deadline=context.deadline.at
+        )
+
+    def _select_batcher(self, command: SagaCommand) -> Batcher[_PendingCommand, dict[str, str]]:
+        if command.mode is ExecutionMode.PREPARE:
+            return self._prepare_batcher if command.operation is Operation.DO else self._decision_batcher
+        return self._action_batcher if command.operation is Operation.DO else self._completion_batcher
+
+    async def _execute_with_breaker(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
+        return await self._policy.attempt(lambda: self._execute_hedged(commands))
+
+    async def _execute_hedged(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
+        """Send a batch of saga commands, and send it again in parallel (hedging) if the first call is slow.
+
+        Another replica may respond sooner. This is safe because the replicas deduplicate commands in one shared
+        database. After a second call, an unavailable outcome is reported as in doubt.
+        """
+        attempts = 0
+
+        def execute() -> Awaitable[Sequence[CommandOutcome]]:
+            nonlocal attempts
+            attempts += 1
+            return self._execute(commands)
+
+        outcomes = await self._policy.command(execute)
+        return (
+            outcomes
+            if attempts == 1
+            else _mark_in_doubt(outcomes, InDoubtError("an earlier attempt may have been applied"))
+        )
+
+    async def _execute_waiting_for_locks(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
+        """Resend the saga commands that found a database row locked, and let them wait for the lock this time.
+
+        The call bypasses the circuit breaker, because lock contention does not mean that the participant is failing.
+        """
+        for command in commands:
+            command.message.context.wait_for_locks = True
+        return await self._execute(commands)
+
+    async def _prepare(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
+        return await self._execute(commands, VOTE_DEADLINE_FRACTION)
+
+    async def _execute(
+        self, commands: Sequence[_PendingCommand], deadline_fraction: float = 1.0
+    ) -> Sequence[CommandOutcome]:
+        """Send a batch of saga commands to the participant, and send it once more if the gRPC stream breaks.
+
+        The call's timeout follows the latest deadline in the batch. Each command also carries its own remaining time,
+        multiplied by `deadline_fraction`.
+        """
+        try:
+            return await self._send(commands, deadline_fraction)
+        except StreamLostError as stream_error:
+            # Another replica may be reachable. The barrier returns the stored result of commands that were applied.
+            try:
+                return _mark_in_doubt(await self._send(commands, deadline_fraction), stream_error)
+            except UnavailableError as error:
+                raise stream_error from error
+
+    async def _send(self, commands: Sequence[_PendingCommand], deadline_fraction: float) -> Sequence[CommandOutcome]:
+        now = self._clock.monotonic()
+        remaining_seconds = [command.deadline.remaining_seconds(now) for command in commands]
+        for command, seconds in zip(commands, remaining_seconds, strict=True):
+            command.message.context.time_left_ms = max(round(seconds * deadline_fraction * 1000), 1)
+        results = await self._call(
+            [command.message for command in commands], min(max(remaining_seconds), CALL_TIMEOUT_SECONDS_MAX)
+        )
+        return [
+            _to_pending_result(result) if isinstance(result, asyncio.Future) else _parse_result(result)
+            for result in results
+        ]
+
+
+def _batch_key(command: _PendingCommand) -> Hashable:
+    return command.message.context.transaction_id, command.message.context.step
+
+
+def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtError) -> Sequence[CommandOutcome]:
+    """Replace each `UnavailableError` in the outcomes of a repeated call with an `InDoubtError`.
+
+    "Unavailable" proves only that the last attempt had no effect. An earlier attempt may have been applied.
+    """
+
+    def convert(outcome: CommandOutcome) -> CommandOutcome:
+        return in_doubt_error if isinstance(outcome, UnavailableError) else outcome
+
+    return [
+        _map_pending_result(outcome, convert) if isinstance(outcome, BatchResultPendingError) else convert(outcome)
+        for outcome in outcomes
+    ]
+
+
+def _to_pending_result(result: "asyncio.Future[Any]") -> BatchResultPendingError:
+    """Wrap the future of a slow command in a `BatchResultPendingError` that delivers the parsed outcome later."""
+    outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
+
+    def on_done(_: object) -> None:
+        error = result.exception()
+        assert error is None or isinstance(error, DockyardError), "the stream multiplexer raises only DockyardError"
+        outcome.set_result(error or _parse_result(result.result()))
+
+    result.add_done_callback(on_done)
+    return BatchResultPendingError(outcome)
+
+
+def _map_pending_result(
+    pending: BatchResultPendingError, transform: Callable[[CommandOutcome], CommandOutcome]
+) -> BatchResultPendingError:
+    outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
+    pending.outcome.add_done_callback(lambda future: outcome.set_result(transform(future.result())))
+    return BatchResultPendingError(outcome)
+
+
+def _parse_result(result: Any) -> CommandOutcome:
+    kind = result.WhichOneof("result")
+    match kind:
+        case "rejected":
+            rejection = result.rejected
+            return RejectedError(rejection.message, code=rejection.code, details=dict(rejection.details))
+        case "fault":
+            return _parse_fault(result.fault)
+        case None:
+            return InDoubtError("the participant sent an empty result", code="empty-result")
+        case _:
+            return _summarise_result(getattr(result, kind))
+
+
+def _summarise_result(result: Any) -> dict[str, str]:
+    """Return the non-empty string fields of a command's protobuf result, such as ids, to store in the saga log.
+
+    An empty message gives `{"result": "empty"}`.
+    """
+    if not result.ByteSize():
+        return {"result": "empty"}
+    return {field.name: value for field, value in result.ListFields() if isinstance(value, str)}
+
+
+def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
+    if fault.code == LockTimeoutError.default_code:
+        return LockTimeoutError(fault.message, details={"row": fault.waits_for} if fault.waits_for else {})
+    error_type = UnavailableError if fault.kind == participant_pb2.FAULT_KIND_UNAVAILABLE else InDoubtError
+    return error_type(fault.message, code=fault.code, retry_after_seconds=fault.retry_after_ms / 1000 or None)
+
+
+def create_remote_participant(
+    peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock, calls_in_flight_max: int
+) -> RemoteParticipant:
+    """Create the client through which sagas send commands to a remote service, in batches over gRPC streams."""
+    return RemoteParticipant(
+        peer.policy, contract, _CommandStreams(peer, contract, clock).send, clock, calls_in_flight_max
+    )
+
+
+class _CommandStreams:
+    """Two gRPC streams to one participant: one for actions, and one for confirms and compensations."""
+
+    def __init__(self, peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock) -> None:
+        stub = peer.stub(contract.stub)
+        self._clock = clock
+        self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
+        self._action_stream, self._completion_stream = (
+            GrpcCommandMultiplexer(stub.Execute, contract.stream_request) for _ in range(2)
+        )
+
+    async def send(self, commands: Sequence[Any], timeout_seconds: float) -> Sequence[Any]:
+        sent_at_ms = self._clock.unix_ms()
+        is_action = commands[0].context.operation == participant_pb2.OPERATION_DO
+        results, responded_at_ms = await (self._action_stream if is_action else self._completion_stream).execute(
+            commands, timeout_seconds
+        )
+        if responded_at_ms:
+            midpoint_ms = (sent_at_ms + self._clock.unix_ms()) / 2
+            self._skew.set((responded_at_ms - midpoint_ms) / 1000)
+        return results

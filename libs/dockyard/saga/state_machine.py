@@ -1,0 +1,487 @@
+"""The pure saga state machine, which derives the next action from a saga's definition and its log.
+
+It does no I/O and keeps no other state, so recovery after a crash uses the same code as normal execution.
+
+    running       -> committing     all compensatable steps are done
+    running       -> compensating   a step is rejected or out of attempts, or the saga is cancelled
+    committing    -> ended          all steps are done (outcome: completed)
+    committing    -> compensating   the pivot is rejected, or the saga is cancelled and the pivot had no effect
+    committing    -> parked         a step is out of attempts, or a retriable step is rejected
+    compensating  -> ended          all compensations are done (outcome: compensated)
+    compensating  -> parked         a compensation is out of attempts
+    parked        -> (as before)    an operator resumes the saga or skips a step
+    parked        -> ended          an operator closes the saga (outcome: forced)
+
+The log may lag: commands and responses since the last durable entry are lost if the process crashes. Two entries make
+this safe. `TakenOver` marks where a run continues from a log that may lag, and compensating from there covers every
+step that could have been sent. `PivotDecided` is durable before the pivot is sent. Without it the pivot was never sent.
+With it the saga does not compensate while the pivot's outcome is unknown.
+
+An attempt that finds the participant unreachable never counts as a failure, so an outage does not use up the retries
+that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
+`Saga.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
+
+See docs/coordination.md and ADR 9.
+"""
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from dockyard.saga.definition import RetryPolicy, Saga, Step, StepGroup, StepKind
+from dockyard.saga.log_entries import (
+    AnyLogEntry,
+    BaseLogEntry,
+    CancelRequested,
+    Ended,
+    FaultKind,
+    ForceClosed,
+    Parked,
+    PivotDecided,
+    Resumed,
+    Skipped,
+    Started,
+    StepDone,
+    StepFailed,
+    StepRejected,
+    TakenOver,
+    UndoDecided,
+    UndoDone,
+    UndoFailed,
+)
+
+COMPLETED = "completed"
+COMPENSATED = "compensated"
+FORCED = "forced"
+
+
+class SagaPhase(StrEnum):
+    """The phases of a saga's state machine: running, committing, compensating, parked or ended.
+
+    A saga is running until it decides to run its pivot (the point of no return), and committing after that.
+    """
+
+    RUNNING = "running"
+    COMMITTING = "committing"
+    COMPENSATING = "compensating"
+    PARKED_COMMITTING = "parked-committing"
+    PARKED_COMPENSATING = "parked-compensating"
+    ENDED = "ended"
+
+
+_DO_ATTEMPTS = (StepDone, StepRejected, StepFailed)
+_UNDO_ATTEMPTS = (UndoDone, UndoFailed)
+
+
+def _self_transitions(phase: SagaPhase, *entries: type[BaseLogEntry]) -> dict[type[BaseLogEntry], SagaPhase]:
+    return dict.fromkeys(entries, phase)
+
+
+TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
+    SagaPhase.RUNNING: {
+        **_self_transitions(SagaPhase.RUNNING, Started, TakenOver, CancelRequested, *_DO_ATTEMPTS),
+        PivotDecided: SagaPhase.COMMITTING,
+        UndoDecided: SagaPhase.COMPENSATING,
+        Ended: SagaPhase.ENDED,
+    },
+    SagaPhase.COMMITTING: {
+        **_self_transitions(SagaPhase.COMMITTING, TakenOver, CancelRequested, *_DO_ATTEMPTS),
+        UndoDecided: SagaPhase.COMPENSATING,
+        Parked: SagaPhase.PARKED_COMMITTING,
+        Ended: SagaPhase.ENDED,
+    },
+    SagaPhase.COMPENSATING: {
+        **_self_transitions(SagaPhase.COMPENSATING, TakenOver, CancelRequested, *_UNDO_ATTEMPTS),
+        Parked: SagaPhase.PARKED_COMPENSATING,
+        Ended: SagaPhase.ENDED,
+    },
+    SagaPhase.PARKED_COMMITTING: {
+        **_self_transitions(SagaPhase.PARKED_COMMITTING, CancelRequested),
+        Resumed: SagaPhase.COMMITTING,
+        Skipped: SagaPhase.COMMITTING,
+        ForceClosed: SagaPhase.ENDED,
+    },
+    SagaPhase.PARKED_COMPENSATING: {
+        **_self_transitions(SagaPhase.PARKED_COMPENSATING, CancelRequested),
+        Resumed: SagaPhase.COMPENSATING,
+        Skipped: SagaPhase.COMPENSATING,
+        ForceClosed: SagaPhase.ENDED,
+    },
+    SagaPhase.ENDED: _self_transitions(SagaPhase.ENDED, CancelRequested),
+}
+
+
+AttemptEntry = StepDone | StepRejected | StepFailed | UndoDone | UndoFailed
+
+
+class StepState(msgspec.Struct, frozen=True):
+    """The progress of one saga step, derived from the saga's log.
+
+    Attributes:
+        done: The action succeeded, or an operator skipped it.
+        rejected: The participant rejected the action.
+        undone: The compensation succeeded, or an operator skipped it.
+        in_doubt: At least one failed attempt of the action may have taken effect.
+        failures: Attempts of the action that failed at a reachable participant, since the last resume.
+        unreachable_attempts: Attempts before the pivot that found the participant unreachable. These are not
+            `failures`.
+        undo_failures: Attempts of the compensation that failed at a reachable participant, since the last resume.
+        unreachable: The last attempt found the participant unreachable and was not counted. The step is retried at its
+            maximum delay until the participant responds.
+        code: The error code of the action's rejection or failure.
+        message: The message of the last rejection or failure. During an outage, the first message is kept.
+    """
+
+    done: bool = False
+    rejected: bool = False
+    undone: bool = False
+    in_doubt: bool = False
+    failures: int = 0
+    unreachable_attempts: int = 0
+    undo_failures: int = 0
+    unreachable: bool = False
+    code: str = ""
+    message: str = ""
+
+
+_NOT_STARTED = StepState()
+
+
+class SagaState(msgspec.Struct, frozen=True):
+    """The state of a saga, derived by applying its log entries in order.
+
+    Attributes:
+        phase: The phase of the state machine.
+        steps: The state of each step that has a log entry, by name.
+        results: The result of each completed action, by step name.
+        log_may_lag: True after a takeover: the previous owner may have sent commands that the log does not show.
+        undo: The decision to compensate, if there is one.
+        cancel: The request to cancel, if there is one.
+        parked: The reason why the saga is parked, or None.
+        outcome: `completed`, `compensated` or `forced`, or None while the saga is unfinished.
+    """
+
+    phase: SagaPhase = SagaPhase.RUNNING
+    steps: Mapping[str, StepState] = {}
+    results: Mapping[str, Any] = {}
+    log_may_lag: bool = False
+    undo: UndoDecided | None = None
+    cancel: CancelRequested | None = None
+    parked: str | None = None
+    outcome: str | None = None
+
+    def step_state(self, step: str) -> StepState:
+        """Return the progress of one step of a saga by name, or the initial state if the step has no log entry."""
+        return self.steps.get(step, _NOT_STARTED)
+
+
+class RunStepInstruction(msgspec.Struct, frozen=True):
+    """An instruction to the saga executor to attempt a step's action after a delay."""
+
+    step: str
+    attempt: int
+    delay_seconds: float
+
+
+class UndoStepInstruction(msgspec.Struct, frozen=True):
+    """An instruction to the saga executor to attempt a step's compensation after a delay."""
+
+    step: str
+    attempt: int
+    delay_seconds: float
+
+
+class WriteLogInstruction(msgspec.Struct, frozen=True):
+    """An instruction to the saga executor to write a log entry durably before it continues."""
+
+    entry: PivotDecided | UndoDecided | Parked | Ended
+
+
+ExecutorInstruction = RunStepInstruction | UndoStepInstruction | WriteLogInstruction
+
+
+def fold(entries: Iterable[AnyLogEntry]) -> SagaState:
+    """Rebuild a saga's state by applying its log entries in order."""
+    state = SagaState()
+    for entry in entries:
+        state = apply(state, entry)
+    return state
+
+
+def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
+    """Return a saga's state after one more log entry.
+
+    Raises:
+        AssertionError: If `TRANSITIONS` does not allow the entry in the current phase, which is a bug.
+    """
+    phase = TRANSITIONS[state.phase].get(type(entry))
+    assert phase is not None, f"{type(entry).__name__} is not allowed in phase {state.phase}"
+    match entry:
+        case StepDone(step=step, result=result):
+            steps = {**state.steps, step: _next_step_state(state.step_state(step), entry)}
+            return replace(state, steps=steps, results={**state.results, step: result})
+        case StepRejected() | StepFailed() | UndoDone() | UndoFailed():
+            return _apply_attempt(state, entry)
+        case CancelRequested():
+            return replace(state, cancel=entry)
+        case PivotDecided():
+            return replace(state, phase=phase, log_may_lag=False)
+        case UndoDecided():
+            return replace(state, phase=phase, undo=entry)
+        case Parked(reason=reason):
+            return replace(state, phase=phase, parked=reason)
+        case Resumed():
+            return replace(state, phase=phase, parked=None, steps=_reset_attempts(state.steps, phase))
+        case Skipped(step=step):
+            return replace(state, phase=phase, parked=None, steps=_apply_skip(state, step, phase))
+        case ForceClosed():
+            return replace(state, phase=phase, parked=None, outcome=FORCED)
+        case Ended(outcome=outcome):
+            return replace(state, phase=phase, outcome=outcome)
+        case TakenOver():
+            # No action is sent after `UndoDecided`, and all earlier entries are durable with it, so none is missing.
+            return state if phase is SagaPhase.COMPENSATING else replace(state, log_may_lag=True)
+        case Started():
+            return state
+
+
+def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
+    before = state.step_state(entry.step)
+    after = _next_step_state(before, entry)
+    if isinstance(entry, StepFailed | UndoFailed) and _is_uncounted_attempt(state.phase, entry):
+        waiting = replace(
+            after,
+            unreachable_attempts=before.unreachable_attempts,
+            undo_failures=before.undo_failures,
+            unreachable=True,
+        )
+        # Keep the first error of an outage, so that further attempts leave the state unchanged and are not logged.
+        after = replace(waiting, code=before.code, message=before.message) if before.unreachable else waiting
+    return replace(state, steps={**state.steps, entry.step: after})
+
+
+def _is_uncounted_attempt(phase: SagaPhase, entry: StepFailed | UndoFailed) -> bool:
+    waits = phase is not SagaPhase.RUNNING or (isinstance(entry, StepFailed) and entry.awaits_recovery)
+    return waits and entry.kind is not FaultKind.IN_DOUBT
+
+
+def _next_step_state(before: StepState, entry: AttemptEntry) -> StepState:
+    before = replace(before, unreachable=False)
+    match entry:
+        case StepDone():
+            return replace(before, done=True)
+        case StepRejected(code=code, message=message):
+            return replace(before, rejected=True, code=code, message=message)
+        case StepFailed(kind=kind, message=message):
+            in_doubt = before.in_doubt or kind is not FaultKind.UNAVAILABLE
+            failed = replace(before, in_doubt=in_doubt, message=message)
+            if kind is FaultKind.IN_DOUBT:
+                return replace(failed, failures=before.failures + 1, code=str(FaultKind.IN_DOUBT))
+            return replace(
+                failed, unreachable_attempts=before.unreachable_attempts + 1, code=str(FaultKind.UNAVAILABLE)
+            )
+        case UndoDone():
+            return replace(before, undone=True)
+        case UndoFailed(message=message):
+            return replace(before, undo_failures=before.undo_failures + 1, message=message)
+
+
+def _reset_attempts(steps: Mapping[str, StepState], phase: SagaPhase) -> Mapping[str, StepState]:
+    """Reset the failure counts of all steps when an operator resumes a parked saga.
+
+    Unless the saga is compensating, rejections are cleared too, so that a rejected retriable step is sent again.
+    """
+    if phase is SagaPhase.COMPENSATING:
+        return {name: replace(step_state, undo_failures=0) for name, step_state in steps.items()}
+    return {name: replace(step_state, failures=0, rejected=False) for name, step_state in steps.items()}
+
+
+def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, StepState]:
+    """Return a saga's step states after an operator skips a step, with the failure counts reset.
+
+    The skipped step is marked as done, or as compensated if the saga is compensating.
+    """
+    changes = {"undone": True} if phase is SagaPhase.COMPENSATING else {"done": True}
+    before = state.step_state(step)
+    assert not (before.undone if phase is SagaPhase.COMPENSATING else before.done), f"step {step} is already finished"
+    steps = _reset_attempts(state.steps, phase)
+    return {**steps, step: replace(steps.get(step, _NOT_STARTED), **changes)}
+
+
+def skippable_steps(saga: Saga, state: SagaState) -> tuple[str, ...]:
+    """Return the names of the steps of a parked saga that an operator may skip, stuck steps first.
+
+    The pivot can never be skipped, nor can a later step until the pivot is done. Only the pivot's participant can
+    determine the outcome of the saga.
+    """
+    match state.phase:
+        case SagaPhase.PARKED_COMPENSATING:
+            remaining = [
+                (step, state.step_state(step.name).undo_failures >= step.undo_retry.attempts_max)
+                for group in reversed(_reached_groups(saga, state))
+                for step in group
+                if _needs_undo(saga, step, state)
+            ]
+        case SagaPhase.PARKED_COMMITTING:
+            not_done = [step for step in saga.steps if not state.step_state(step.name).done]
+            is_pivot_done = all(step.kind is not StepKind.PIVOT for step in not_done)
+            remaining = [(step, _is_stuck(step, state.step_state(step.name))) for step in not_done if is_pivot_done]
+        case _:
+            return ()
+    return tuple(step.name for step, stuck in sorted(remaining, key=lambda candidate: not candidate[1]))
+
+
+def current_step(saga: Saga, state: SagaState) -> str:
+    """Return the name of the step that a saga is executing or compensating, preferring a stuck step.
+
+    Returns an empty string if the saga has ended or only has to write its last log entry.
+    """
+    if state.outcome is not None:
+        return ""
+    if state.undo is None:
+        remaining = [step for step in _current_group(saga, state) or () if not state.step_state(step.name).done]
+        return (
+            min(remaining, key=lambda step: not _is_stuck(step, state.step_state(step.name))).name if remaining else ""
+        )
+    groups = (
+        [step for step in group if _needs_undo(saga, step, state)] for group in reversed(_reached_groups(saga, state))
+    )
+    remaining = next((group for group in groups if group), [])
+    return max(remaining, key=lambda step: state.step_state(step.name).undo_failures).name if remaining else ""
+
+
+def next_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+    """Return a saga's next actions: attempts to run in parallel, or a single log entry to write.
+
+    The result is empty if the saga is parked or has ended.
+    """
+    match state.phase:
+        case SagaPhase.RUNNING | SagaPhase.COMMITTING:
+            return _forward_actions(saga, state)
+        case SagaPhase.COMPENSATING:
+            return _compensating_actions(saga, state)
+        case SagaPhase.PARKED_COMMITTING | SagaPhase.PARKED_COMPENSATING | SagaPhase.ENDED:
+            return ()
+
+
+def _forward_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+    group = _current_group(saga, state)
+    if group is None:
+        return (WriteLogInstruction(Ended(COMPLETED)),)
+    if state.cancel is not None and _has_begun(group, state) and _can_compensate(group, state):
+        return (WriteLogInstruction(UndoDecided(group[0].name, state.cancel.code, state.cancel.reason)),)
+    stuck = next((step for step in group if _is_stuck(step, state.step_state(step.name))), None)
+    if stuck is not None:
+        return (WriteLogInstruction(_compensate_or_park(stuck, state)),)
+    if state.phase is SagaPhase.RUNNING and group[0].kind is not StepKind.COMPENSATABLE:
+        return (WriteLogInstruction(PivotDecided(group[0].name)),)
+    return tuple(
+        _do_action(step, state.step_state(step.name)) for step in group if not state.step_state(step.name).done
+    )
+
+
+def _current_group(saga: Saga, state: SagaState) -> StepGroup | None:
+    """Return a saga's first group of parallel steps that is not yet done, or None if all steps are done."""
+    for group in saga.groups():
+        for step in group:
+            if not state.step_state(step.name).done:
+                return group
+    return None
+
+
+def _has_begun(group: StepGroup, state: SagaState) -> bool:
+    """Return whether a saga has progressed far enough to act on a cancellation.
+
+    The first step is attempted even if the saga is already cancelled, because its compensation closes the record that
+    the saga was started for, such as the order.
+    """
+    return bool(state.steps) or state.log_may_lag or group[0].kind is not StepKind.COMPENSATABLE
+
+
+def _can_compensate(group: StepGroup, state: SagaState) -> bool:
+    """Return whether a saga can still be compensated.
+
+    It can if its pivot step (the point of no return) was never sent, or certainly had no effect.
+    """
+    if state.phase is SagaPhase.RUNNING:
+        return True
+    in_doubt = state.log_may_lag or any(state.step_state(step.name).in_doubt for step in group)
+    return group[0].kind is StepKind.PIVOT and not in_doubt
+
+
+def _is_stuck(step: Step, step_state: StepState) -> bool:
+    is_exhausted = max(step_state.failures, step_state.unreachable_attempts) >= step.retry.attempts_max
+    return step_state.rejected or (not step_state.done and is_exhausted)
+
+
+def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
+    """Return the log entry for a saga whose step was rejected or has run out of attempts.
+
+    The saga compensates if that is still safe. Otherwise it is parked for an operator.
+    """
+    step_state = state.step_state(step.name)
+    is_pivot_rejected = step.kind is StepKind.PIVOT and step_state.rejected
+    if is_pivot_rejected or state.phase is SagaPhase.RUNNING:
+        return UndoDecided(step.name, step_state.code, step_state.message)
+    failure = "was rejected" if step_state.rejected else f"failed {step_state.failures} times"
+    return Parked(f"step {step.name} {failure}: {step_state.message or step_state.code}")
+
+
+def _do_action(step: Step, step_state: StepState) -> RunStepInstruction:
+    attempt = step_state.failures + step_state.unreachable_attempts + 1
+    return RunStepInstruction(step.name, attempt, _delay_seconds(step.retry, step_state, attempt))
+
+
+def _delay_seconds(retry: RetryPolicy, step_state: StepState, attempt: int) -> float:
+    return retry.delay_seconds_max if step_state.unreachable else retry.delay_seconds(attempt)
+
+
+def _compensating_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+    for group in reversed(_reached_groups(saga, state)):
+        remaining = [step for step in group if _needs_undo(saga, step, state)]
+        exhausted = next(
+            (step for step in remaining if state.step_state(step.name).undo_failures >= step.undo_retry.attempts_max),
+            None,
+        )
+        if exhausted is not None:
+            step_state = state.step_state(exhausted.name)
+            reason = f"compensation of {exhausted.name} failed {step_state.undo_failures} times: {step_state.message}"
+            return (WriteLogInstruction(Parked(reason)),)
+        if remaining:
+            return tuple(_undo_action(step, state.step_state(step.name)) for step in remaining)
+    return (WriteLogInstruction(Ended(COMPENSATED)),)
+
+
+def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
+    """Return the groups of steps that a compensating saga may have started, and so may have to compensate.
+
+    After a takeover the log may be incomplete, so these are all groups, even those after a rejected step. A prepare may
+    have succeeded, been rolled back when its participant asked for the outcome, and be rejected when the new owner
+    repeats it. The previous owner may have sent the later steps by then.
+    """
+    assert state.undo is not None, "a compensating saga must have an UndoDecided entry"
+    if state.log_may_lag:
+        return saga.groups()
+    last = next(index for index, group in enumerate(saga.groups()) if saga.step(state.undo.step) in group)
+    return saga.groups()[: last + 1]
+
+
+def _needs_undo(saga: Saga, step: Step, state: SagaState) -> bool:
+    """Return whether a saga step may have taken effect and still has to be compensated.
+
+    A step whose outcome is unknown is compensated, because participants safely ignore the compensation of an action
+    that never ran. A rejected step is not. Neither is a step whose attempts were all unavailable: it had no effect, and
+    its participant may be down for long. The first group counts as applied, because its compensation closes a record
+    that existed before the saga ran, such as the order.
+    """
+    step_state = state.step_state(step.name)
+    may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or step in saga.groups()[0]
+    return step.compensation is not None and may_be_applied and not step_state.rejected and not step_state.undone
+
+
+def _undo_action(step: Step, step_state: StepState) -> UndoStepInstruction:
+    attempt = step_state.undo_failures + 1
+    return UndoStepInstruction(step.name, attempt, _delay_seconds(step.undo_retry, step_state, attempt))

@@ -1,0 +1,130 @@
+"""Tracing of a saga run: one span for the saga, and a child span for each action and each compensation.
+
+A step's span covers all its attempts, and retries are events on it. The saga's log entries end the spans, so a span is
+marked as failed only when the saga stops retrying the step.
+
+A span is exported when it ends, so a process that is killed loses the saga's span, and the finished steps would have no
+parent. Therefore a run exports the saga's span only if the saga ends or is parked. Otherwise the process that takes
+over exports it, with the same id, as `saga <name> (interrupted)`. See docs/observability.md.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from datetime import datetime
+
+from opentelemetry import trace
+from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
+
+from dockyard.participant.barrier import Operation
+from dockyard.saga import log_entries
+from dockyard.saga.definition import Step
+from dockyard.saga.log import PARKED, LogRecord, SagaInstance
+from dockyard.telemetry import names
+from dockyard.telemetry.tracing import (
+    add_error_event,
+    mark_failed,
+    restore_context,
+    span_id_from,
+    start_child_span,
+    use_context,
+    use_span,
+)
+
+
+class SagaSpanRecorder:
+    """A recorder of the tracing spans for one process's run of a saga and its steps.
+
+    The spans belong to the trace of the request that started the saga.
+    """
+
+    def __init__(self, instance: SagaInstance) -> None:
+        self._instance = instance
+        self._saga_span: Span = INVALID_SPAN
+        self._step_spans: dict[str, Span] = {}
+        self._has_stopped = False
+
+    @contextmanager
+    def run_span(self, owner_token: int, records: Sequence[LogRecord]) -> Iterator[None]:
+        """Start the span of a saga run, and make it current for the `with` block.
+
+        After a takeover, this first exports the span of the interrupted run.
+
+        Args:
+            owner_token: The fencing token of this process.
+            records: The saga's log so far. It is empty for a new saga.
+        """
+        instance = self._instance
+        name = f"saga {instance.saga}"
+        with use_context(instance.trace_context or restore_context(instance.traceparent)):
+            if instance.owner_token not in {0, owner_token}:
+                since = max(
+                    (record.at for record in records if isinstance(record.entry, log_entries.TakenOver)), default=None
+                )
+                self._start_span(
+                    f"{name} (interrupted)", instance.owner_token, records, since or instance.started_at
+                ).end()
+            if records or instance.owner_token != owner_token:
+                self._saga_span = self._start_span(f"{name} (resumed)", owner_token, records)
+                self._saga_span.add_event(names.TAKEOVER)
+            else:
+                self._saga_span = self._start_span(name, owner_token, records)
+            try:
+                with use_span(self._saga_span):
+                    yield
+            finally:
+                self._end_step_spans()
+        if self._has_stopped:
+            self._saga_span.end()
+
+    def _start_span(
+        self, name: str, owner_token: int, records: Sequence[LogRecord], start_time: datetime | None = None
+    ) -> Span:
+        """Start the tracing span of a saga run, with an id that another process can recompute after a takeover."""
+        times_parked = sum(isinstance(record.entry, log_entries.Parked) for record in records)
+        with span_id_from(f"{self._instance.saga_id} {owner_token} {times_parked}"):
+            return start_child_span(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=start_time)
+
+    @contextmanager
+    def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
+        """Make a saga step's tracing span current for one attempt.
+
+        The first attempt starts the span, and each later attempt adds a retry event to it.
+        """
+        if step.name in self._step_spans:
+            if attempt > 1:
+                self._step_spans[step.name].add_event(names.RETRY, {names.ATTEMPT: attempt})
+        else:
+            verb = step.do_verb if operation is Operation.DO else step.undo_verb
+            self._step_spans[step.name] = start_child_span(
+                f"{verb} {step.name}".lstrip(),
+                trace.set_span_in_context(self._saga_span),
+                kind=SpanKind.CLIENT if is_remote else SpanKind.INTERNAL,
+                attributes={names.SAGA_ID: self._instance.saga_id, names.SAGA_STEP: step.name},
+            )
+        with use_span(self._step_spans[step.name]):
+            yield
+
+    def record(self, entry: log_entries.AnyLogEntry) -> None:
+        """Update a saga's trace spans for a new log entry: end them, add events or mark them as failed."""
+        match entry:
+            case log_entries.StepDone() | log_entries.UndoDone() | log_entries.StepRejected():
+                self._step_spans.pop(entry.step, INVALID_SPAN).end()
+            case log_entries.CancelRequested():
+                add_error_event(self._saga_span, names.CANCEL_REQUESTED, entry.code, entry.reason)
+            case log_entries.UndoDecided():
+                add_error_event(self._saga_span, names.COMPENSATION_STARTED, entry.code, entry.message)
+                mark_failed(self._step_spans.get(entry.step, INVALID_SPAN), entry.code, entry.message)
+                mark_failed(self._saga_span, entry.code, entry.message)
+                self._end_step_spans()
+            case log_entries.Parked():
+                self._has_stopped = True
+                self._saga_span.set_attribute(names.SAGA_OUTCOME, PARKED)
+                for span in (self._saga_span, *self._step_spans.values()):
+                    mark_failed(span, PARKED, entry.reason)
+            case log_entries.Ended():
+                self._has_stopped = True
+                self._saga_span.set_attribute(names.SAGA_OUTCOME, entry.outcome)
+
+    def _end_step_spans(self) -> None:
+        while self._step_spans:
+            self._step_spans.popitem()[1].end()

@@ -1,0 +1,1 @@
+"""The service: its declaration, startup and graceful shutdown."""

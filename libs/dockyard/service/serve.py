@@ -1,0 +1,353 @@
+"""The lifecycle of a service process: startup, serving, graceful shutdown and exit codes.
+
+A running service stops only on a signal, or on an error that restarting a background task cannot fix (see
+`dockyard.runtime.background_tasks`). A startup failure is reported in one sentence. See ADR 13 and ADR 22.
+
+Exit codes: 0 for a requested shutdown, 2 for invalid settings, 3 for a problem in the environment (a port, the database
+or its schema), and 1 for anything else.
+"""
+
+import asyncio
+import gc
+import os
+import resource
+import signal
+import socket
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Generic, TypeVar
+
+import grpc
+import uvloop
+from fastapi import FastAPI
+from opentelemetry import trace
+
+from dockyard.db.migrate import migrate
+from dockyard.errors import DockyardError, StartupError
+from dockyard.http.server import HttpServer, HttpServerOptions
+from dockyard.runtime import failpoints
+from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
+from dockyard.runtime.certificates import CertificateStore, get_certificate_store
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
+from dockyard.runtime.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
+from dockyard.telemetry.logs import configure_logging, get_logger
+from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
+from dockyard.telemetry.tracing import UNTRACED, use_context
+
+__all__ = ["BackgroundTask", "ServiceComponents", "ServiceDefinition", "main"]
+
+EXIT_FAILED = 1
+EXIT_SETTINGS = 2
+EXIT_ENVIRONMENT = 3
+# A request allocates a few hundred short-lived objects. At Python's default of 700, every second request would trigger
+# a garbage collection.
+GC_THRESHOLD = (50_000, 20, 20)
+# The time for clients that have just connected to send their request during a port handover.
+HANDOVER_DELAY_SECONDS = 0.5
+# The time left for flushing pending writes, even if requests in flight used up the whole drain period.
+DRAIN_SECONDS_MIN = 1.0
+# Many systems default to a soft limit of 1,024 open files. Client connections alone can need twice as many.
+OPEN_FILES_LIMIT = 4096
+# Errors that restarting a task cannot fix. After `StartupError`, an operator must change the environment. After
+# `MemoryError`, any in-memory state may be inconsistent.
+FATAL_ERRORS = (StartupError, MemoryError)
+
+log = get_logger(__name__)
+
+S = TypeVar("S", bound=ServiceSettings)
+
+# Completes when shutdown begins. The result says whether to apply the shutdown delay; an exception is a fatal error.
+ShutdownFuture = asyncio.Future[bool]
+# A server, and the function that sets its health status.
+GrpcServer = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceComponents:
+    """The applications, gRPC servers, background tasks and shutdown hooks that make up a service.
+
+    Attributes:
+        app: The public HTTP application.
+        admin_app: The HTTP application for operators, on its own port.
+        grpc: The gRPC server for clients and other services, if any.
+        admin_grpc: The gRPC server for operators, on its own port, if any.
+        background_tasks: Tasks that run until shutdown and are restarted if they stop.
+        release_waiters: Called at shutdown to wake long-polling requests, so that they do not delay it.
+        drain: Awaited in order after the servers have stopped, to finish work in flight.
+    """
+
+    app: FastAPI
+    admin_app: FastAPI
+    grpc: GrpcServer | None = None
+    admin_grpc: GrpcServer | None = None
+    background_tasks: Sequence[BackgroundTask] = ()
+    release_waiters: Callable[[], None] = lambda: None
+    drain: Sequence[Callable[[], Awaitable[None]]] = field(default=())
+
+
+ServiceFactory = Callable[[S], AbstractAsyncContextManager[ServiceComponents]]
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceDefinition(Generic[S]):
+    """A service's name, settings class, migrations and component factory, used to run or migrate the service.
+
+    Attributes:
+        name: The service's name, as in `python -m dockyard NAME`.
+        settings: The settings class.
+        migrations: The directory of database migrations.
+        build: Takes the settings and returns an async context manager that opens the service's resources, yields its
+            components and closes the resources.
+    """
+
+    name: str
+    settings: type[S]
+    migrations: Path
+    build: ServiceFactory[S]
+
+    def __post_init__(self) -> None:
+        """Exit with a usage hint if the service's module is run directly, which would otherwise do nothing."""
+        spec = getattr(sys.modules["__main__"], "__spec__", None)
+        if spec is not None and spec.name == f"{self.name}.main":
+            sys.exit(f"start {self.name} with `python -m dockyard {self.name} [migrate]`")
+
+
+def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
+    """Run a service, or migrate its database if the argument is `migrate`, and return the exit code."""
+    if arguments not in ([], ["migrate"]):
+        return _report_error(f"usage: python -m dockyard {service.name} [migrate]", EXIT_SETTINGS)
+    try:
+        if arguments:
+            url = load_database_url(service.settings)
+            configure_logging(service.name, "INFO")
+            return _run(service.name, lambda: migrate(url, service.migrations))
+        settings = load_settings(service.settings)
+        configure_logging(service.name, settings.log_level)
+        tracer_provider = create_tracer_provider(service.name)
+    except (InvalidSettingsError, TracingConfigError) as error:
+        return _report_error(f"{service.name}: {error}", EXIT_SETTINGS)
+    failpoints.arm(settings.failpoint)
+    trace.set_tracer_provider(tracer_provider)
+    try:
+        return _run(service.name, lambda: _serve(service, settings))
+    finally:
+        tracer_provider.shutdown()
+
+
+def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:
+    async def run() -> None:
+        await work()
+
+    try:
+        uvloop.run(run())
+    except StartupError as error:
+        return _report_error(f"{name} cannot start: {error}", EXIT_ENVIRONMENT)
+    except DockyardError as error:
+        return _report_error(
+            f"{name} cannot start: {error.message}; check its database_url and that the database is running",
+            EXIT_ENVIRONMENT,
+        )
+    except MemoryError:
+        return _report_error(f"{name} ran out of memory; raise its memory limit or reduce its concurrency", EXIT_FAILED)
+    return 0
+
+
+def _report_error(message: str, code: int) -> int:
+    sys.stderr.write(message + "\n")
+    return code
+
+
+async def _serve(service: ServiceDefinition[S], settings: S) -> None:
+    _raise_open_files_limit()
+    sockets = [
+        bind_http(settings.host, port, reuse_port=settings.reuse_port)
+        for port in (settings.http_port, settings.admin_http_port)
+    ]
+    async with service.build(settings) as components:
+        shutdown: ShutdownFuture = asyncio.get_running_loop().create_future()
+        with _handle_signals(shutdown):
+            await _serve_until_shutdown(shutdown, settings, components, sockets)
+
+
+async def _serve_until_shutdown(
+    shutdown: ShutdownFuture, settings: ServiceSettings, components: ServiceComponents, sockets: Sequence[socket.socket]
+) -> None:
+    certificates = get_certificate_store(settings.tls_directory)
+    servers = _create_http_servers(settings, components, sockets, certificates)
+    grpc_servers = await _start_grpc_servers(settings, components, certificates)
+    async with _task_group() as group:
+        for _, set_serving in grpc_servers:
+            await set_serving(True)
+        for server in servers:
+            await server.start(group)
+        tasks = [
+            group.create_task(_supervise(name, task, shutdown))
+            for name, task in assign_task_names(components.background_tasks).items()
+        ]
+        for server in servers:
+            await server.wait_until_started()
+        _tune_gc()
+        log.info("ready", extra={"http_port": settings.http_port, "grpc_port": settings.grpc_port, "pid": os.getpid()})
+        await asyncio.wait([shutdown])
+        log.info("stopping")
+        for _, set_serving in grpc_servers:
+            await set_serving(False)
+        await _delay_shutdown(settings, components, servers, sockets, shutdown)
+        components.release_waiters()
+        drain_started_at = SystemClock().monotonic()
+        await asyncio.gather(
+            *(server.stop() for server in servers),
+            *(server.stop(settings.drain_seconds) for server, _ in grpc_servers),
+        )
+        for task in tasks:
+            task.cancel()
+        remaining = settings.drain_seconds - (SystemClock().monotonic() - drain_started_at)
+        await _drain(components, tasks, max(remaining, DRAIN_SECONDS_MIN))
+    log.info("stopped")
+    shutdown.result()
+
+
+@asynccontextmanager
+async def _task_group() -> AsyncIterator[asyncio.TaskGroup]:
+    """Open a task group that raises `StartupError` unwrapped, so that it is reported in one sentence."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            yield group
+    except* StartupError as errors:
+        raise errors.exceptions[0] from None
+
+
+def _create_http_servers(
+    settings: ServiceSettings,
+    components: ServiceComponents,
+    sockets: Sequence[socket.socket],
+    certificates: CertificateStore | None,
+) -> Sequence[HttpServer]:
+    """Create the public and admin HTTP servers. Proxy and CORS settings apply to the first, mTLS to the second."""
+    common = HttpServerOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
+    public = replace(
+        common,
+        parser=settings.http_parser,
+        root_path=settings.root_path,
+        forwarded_allow_ips=settings.forwarded_allow_ips,
+        cors_origins=settings.cors_origins.replace(",", " ").split(),
+    )
+    admin = replace(common, certificates=certificates)
+    return HttpServer(components.app, sockets[0], public), HttpServer(components.admin_app, sockets[1], admin)
+
+
+async def _delay_shutdown(
+    settings: ServiceSettings,
+    components: ServiceComponents,
+    servers: Sequence[HttpServer],
+    sockets: Sequence[socket.socket],
+    shutdown: ShutdownFuture,
+) -> None:
+    """Fail the readiness check and keep serving for the shutdown delay, so that clients can move to another replica.
+
+    Shared ports are handed over to the next process first, unless a fatal error caused the shutdown. After SIGINT there
+    is no delay.
+    """
+    for app in (components.app, components.admin_app):
+        app.state.is_shutting_down = True
+    failed = shutdown.exception() is not None
+    if not failed and not shutdown.result():
+        return
+    if settings.reuse_port and not failed:
+        await _hand_over_ports(settings, sockets)
+    for server in servers:
+        server.disable_keep_alive()
+    await asyncio.sleep(settings.shutdown_delay_seconds)
+
+
+async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
+    """Hand the listening ports over to the replacement process without resetting connections not yet accepted."""
+    grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
+    for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
+        hand_over_port(port)
+    for listener in sockets:
+        disable_defer_accept(listener)
+    await asyncio.sleep(HANDOVER_DELAY_SECONDS)
+    # The HTTP listeners stay open until their servers stop, for clients that are slow to send.
+    for port in grpc_ports:
+        stop_listening(port)
+
+
+async def _start_grpc_servers(
+    settings: ServiceSettings, components: ServiceComponents, certificates: CertificateStore | None
+) -> Sequence[GrpcServer]:
+    """Bind and start each of the service's gRPC servers that has a port configured, and return those servers."""
+    started = []
+    for grpc_server, port in ((components.grpc, settings.grpc_port), (components.admin_grpc, settings.admin_grpc_port)):
+        if grpc_server is not None and port:
+            bind_grpc(grpc_server[0], settings.host, port, certificates)
+            await grpc_server[0].start()
+            started.append(grpc_server)
+    return started
+
+
+async def _drain(
+    components: ServiceComponents, tasks: Collection["asyncio.Task[None]"], timeout_seconds: float
+) -> None:
+    """Wait at shutdown for the cancelled background tasks, then run the hooks that flush work, within a timeout.
+
+    The tasks go first, so that the hooks also flush what the tasks write while they stop.
+    """
+    try:
+        async with asyncio.timeout(timeout_seconds):
+            if tasks:
+                await asyncio.wait(tasks, timeout=timeout_seconds / 2)
+            for finish in components.drain:
+                await finish()
+    except TimeoutError:
+        log.warning("shutdown: drain timed out; unfinished work is durable and resumes at the next start")
+
+
+async def _supervise(name: str, task: BackgroundTask, shutdown: ShutdownFuture) -> None:
+    """Run a background task with restarts until it is cancelled. Start a graceful shutdown on a fatal error."""
+    try:
+        with use_context(UNTRACED):
+            await SupervisedTask(name, task, SystemClock(), FATAL_ERRORS).run()
+    except FATAL_ERRORS as error:
+        log.exception("background task failed with a fatal error; shutting down", extra={"task": name})
+        if not shutdown.done():
+            shutdown.set_exception(error)
+
+
+def _tune_gc() -> None:
+    """Exclude the objects created at startup from garbage collection, and make collections less frequent."""
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLD)
+
+
+def _raise_open_files_limit() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    limit = OPEN_FILES_LIMIT if hard == resource.RLIM_INFINITY else min(OPEN_FILES_LIMIT, hard)
+    if soft < limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+
+
+@contextmanager
+def _handle_signals(shutdown: ShutdownFuture) -> Iterator[None]:
+    """Install signal handlers so that the first SIGTERM or SIGINT shuts down gracefully and the second exits at once.
+
+    SIGTERM applies the shutdown delay, so that clients can move to another replica. SIGINT skips it.
+    """
+    loop = asyncio.get_running_loop()
+
+    def stop(should_delay: bool) -> None:
+        if shutdown.done():
+            os._exit(1)
+        shutdown.set_result(should_delay)
+
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, stop, number == signal.SIGTERM)
+    try:
+        yield
+    finally:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.remove_signal_handler(number)

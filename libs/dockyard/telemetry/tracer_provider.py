@@ -1,0 +1,102 @@
+"""OpenTelemetry SDK set-up from the standard `OTEL_*` environment variables.
+
+The SDK and its exporters read most variables themselves (sampler, resource, headers, certificates, batching). This
+module chooses the exporter, and shortens two defaults.
+"""
+
+import os
+import platform
+
+from opentelemetry.sdk import environment_variables as otel
+from opentelemetry.sdk.resources import SERVICE_INSTANCE_ID, SERVICE_NAME, OTELResourceDetector, Resource
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter, SpanExporter
+from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
+from opentelemetry.sdk.trace.sampling import DEFAULT_OFF
+
+from dockyard.telemetry.tracing import derived_span_id
+
+TRACES_EXPORTER = "OTEL_TRACES_EXPORTER"
+# An unreachable collector delays shutdown by at most this long. The SDK's default is 10 s.
+EXPORT_TIMEOUT_SECONDS = 2.0
+# A trace is visible almost at once, and a crash loses few finished spans. The SDK's default is 5 s.
+EXPORT_DELAY_MS = 250
+
+
+class TracingConfigError(Exception):
+    """An error raised when an `OTEL_*` environment variable has a value that tracing cannot use."""
+
+
+class DerivedSpanIdGenerator(RandomIdGenerator):
+    """An OpenTelemetry id generator that derives span ids from a key inside `span_id_from`, else randomly."""
+
+    def generate_span_id(self) -> int:
+        """Return a tracing span id: a hash of the key set by `span_id_from`, or a random id if no key is set."""
+        return derived_span_id() or super().generate_span_id()
+
+
+def create_tracer_provider(service: str) -> TracerProvider:
+    """Create an OpenTelemetry tracer provider from the `OTEL_*` environment variables.
+
+    Without an OTLP endpoint or `OTEL_TRACES_EXPORTER`, new traces are not sampled and nothing is exported. Requests
+    still get a trace id, so the logs of all services can be correlated.
+
+    Args:
+        service: The `service.name`, unless `OTEL_SERVICE_NAME` or `OTEL_RESOURCE_ATTRIBUTES` sets another.
+
+    Raises:
+        TracingConfigError: If a variable has a malformed or unsupported value.
+    """
+    try:
+        return _build_provider(service)
+    except ValueError as error:
+        variables = ", ".join(sorted(name for name in os.environ if name.startswith("OTEL_")))
+        raise TracingConfigError(f"tracing cannot be configured: {error}; check {variables}") from error
+
+
+def _build_provider(service: str) -> TracerProvider:
+    # In a container every process has pid 1, and the host name identifies the replica.
+    defaults = Resource.create({SERVICE_NAME: service, SERVICE_INSTANCE_ID: f"{platform.node()}-{os.getpid()}"})
+    resource = defaults.merge(OTELResourceDetector().detect())
+    exporter = _build_exporter()
+    if exporter is None:
+        return TracerProvider(sampler=DEFAULT_OFF, resource=resource)
+    provider = TracerProvider(resource=resource, id_generator=DerivedSpanIdGenerator())
+    delay_ms = None if _getenv_first(otel.OTEL_BSP_SCHEDULE_DELAY) else EXPORT_DELAY_MS
+    provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=delay_ms))
+    return provider
+
+
+def _build_exporter() -> SpanExporter | None:
+    endpoint = _getenv_first(otel.OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, otel.OTEL_EXPORTER_OTLP_ENDPOINT)
+    match _getenv_first(TRACES_EXPORTER).lower() or ("otlp" if endpoint else "none"):
+        case "none":
+            return None
+        case "console":
+            return ConsoleSpanExporter()
+        case "otlp":
+            return _build_otlp_exporter()
+        case other:
+            raise TracingConfigError(f"{TRACES_EXPORTER} is {other!r}; use otlp, console or none")
+
+
+def _build_otlp_exporter() -> SpanExporter:
+    has_timeout = _getenv_first(otel.OTEL_EXPORTER_OTLP_TRACES_TIMEOUT, otel.OTEL_EXPORTER_OTLP_TIMEOUT)
+    timeout = None if has_timeout else EXPORT_TIMEOUT_SECONDS
+    # Each exporter is slow to import, so a process loads only the one it uses.
+    match _getenv_first(otel.OTEL_EXPORTER_OTLP_TRACES_PROTOCOL, otel.OTEL_EXPORTER_OTLP_PROTOCOL).lower() or "grpc":
+        case "grpc":
+            from opentelemetry.exporter.otlp.proto.grpc import trace_exporter as over_grpc  # noqa: PLC0415
+
+            return over_grpc.OTLPSpanExporter(timeout=timeout)
+        case "http/protobuf":
+            from opentelemetry.exporter.otlp.proto.http import trace_exporter as over_http  # noqa: PLC0415
+
+            return over_http.OTLPSpanExporter(timeout=timeout)
+        case other:
+            raise TracingConfigError(f"{otel.OTEL_EXPORTER_OTLP_PROTOCOL} is {other!r}; use grpc or http/protobuf")
+
+
+def _getenv_first(*variables: str) -> str:
+    """Return the first non-empty value among the named environment variables, or an empty string."""
+    return next(filter(None, (os.environ.get(name, "").strip() for name in variables)), "")

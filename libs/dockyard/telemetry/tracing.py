@@ -1,0 +1,211 @@
+"""Distributed tracing on the OpenTelemetry API.
+
+Application code can use `opentelemetry.trace` directly. This module adds what no instrumentation package does:
+
+- saving a trace context in a database row or a command, and restoring it in another process;
+- running a batch of commands that belong to different traces;
+- keeping background work out of the trace store;
+- recording Dockyard's errors, so that only final failures mark a span as failed.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from datetime import datetime
+from hashlib import blake2b
+from secrets import randbits
+
+from opentelemetry import context as otel_context
+from opentelemetry import trace
+from opentelemetry.baggage.propagation import W3CBaggagePropagator
+from opentelemetry.context import Context
+from opentelemetry.propagators.composite import CompositePropagator
+from opentelemetry.trace import NonRecordingSpan, Span, SpanContext, SpanKind, StatusCode
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+from opentelemetry.util.types import Attributes
+
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.telemetry import names
+
+# Keeps an export of 512 spans below gRPC's 4 MB message limit.
+ERROR_MESSAGE_CHARS_MAX = 1_000
+# The size that W3C Trace Context (§3.3.1.5) recommends. It bounds a message that carries many commands.
+TRACESTATE_CHARS_MAX = 512
+
+tracer = trace.get_tracer("dockyard")
+
+# Rows and commands have W3C fields, whatever `OTEL_PROPAGATORS` selects for request headers.
+_TRACE_CONTEXT = TraceContextTextMapPropagator()
+_W3C = CompositePropagator([_TRACE_CONTEXT, W3CBaggagePropagator()])
+_span_id_key: ContextVar[str] = ContextVar("span id key", default="")
+
+_UNTRACED_SPAN = NonRecordingSpan(SpanContext(trace_id=1, span_id=1, is_remote=False))
+UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
+"""The context of background work. Its span is not sampled, so instrumented calls under it start no traces."""
+
+
+def new_unsampled_context() -> Context:
+    """Return the context of a new trace that is never exported but gives logs and error responses a trace id."""
+    ids = SpanContext(randbits(128), randbits(64), is_remote=False)
+    return trace.set_span_in_context(NonRecordingSpan(ids), Context())
+
+
+@contextmanager
+def use_context(context: Context) -> Iterator[None]:
+    """Make `context` the current OpenTelemetry context for a block."""
+    token = otel_context.attach(context)
+    try:
+        yield
+    finally:
+        otel_context.detach(token)
+
+
+@contextmanager
+def span_id_from(key: str) -> Iterator[None]:
+    """Derive the id of the tracing span started in a `with` block from `key`, so other processes can compute it."""
+    token = _span_id_key.set(key)
+    try:
+        yield
+    finally:
+        _span_id_key.reset(token)
+
+
+def derived_span_id() -> int | None:
+    """Return the tracing span id hashed from the key of the enclosing `span_id_from` block, or None outside one."""
+    key = _span_id_key.get()
+    return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else None
+
+
+def format_traceparent(span: Span) -> str:
+    """Return the W3C `traceparent` of a span, or an empty string if the span is invalid."""
+    carrier: dict[str, str] = {}
+    _TRACE_CONTEXT.inject(carrier, trace.set_span_in_context(span, Context()))
+    return carrier.get("traceparent", "")
+
+
+UNTRACED_TRACEPARENT = format_traceparent(_UNTRACED_SPAN)
+
+
+def current_traceparent() -> str:
+    """Return the W3C `traceparent` of the current span, to store in a row."""
+    return format_traceparent(trace.get_current_span())
+
+
+def save_context() -> dict[str, str]:
+    """Return the current W3C trace fields (`traceparent`, `tracestate`, `baggage`) to send to another service.
+
+    Fields that are not set are omitted, and so is an oversized `tracestate`.
+    """
+    carrier: dict[str, str] = {}
+    _W3C.inject(carrier)
+    if len(carrier.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
+        del carrier["tracestate"]
+    return carrier
+
+
+def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:
+    """Rebuild an OpenTelemetry context from saved W3C fields; it is unsampled if `traceparent` is invalid."""
+    fields = {"traceparent": traceparent, "tracestate": tracestate, "baggage": baggage}
+    return _W3C.extract({name: value for name, value in fields.items() if value}, UNTRACED)
+
+
+def current_ids(context: Context | None = None) -> tuple[str, str]:
+    """Return the trace id and the span id in hexadecimal. Both are empty outside a trace and in background work."""
+    ids = trace.get_current_span(context).get_span_context()
+    if not ids.is_valid or ids.trace_id == _UNTRACED_SPAN.get_span_context().trace_id:
+        return "", ""
+    return trace.format_trace_id(ids.trace_id), trace.format_span_id(ids.span_id)
+
+
+def parse_trace_id(traceparent: str) -> str:
+    """Return the trace id in a `traceparent`, or an empty string if it is malformed."""
+    return current_ids(restore_context(traceparent))[0]
+
+
+def start_child_span(
+    name: str,
+    parent: Context | None = None,
+    *,
+    kind: SpanKind = SpanKind.INTERNAL,
+    attributes: Attributes = None,
+    start_time: datetime | None = None,
+) -> Span:
+    """Start a span under `parent` (default: the current context). The caller must end the span.
+
+    This never starts a trace. If the parent is missing or not sampled, the span records nothing and has the parent's
+    ids.
+    """
+    ids = trace.get_current_span(parent).get_span_context()
+    if not ids.trace_flags.sampled:
+        return NonRecordingSpan(ids)
+    start_ns = int(start_time.timestamp() * 1e9) if start_time else None
+    return tracer.start_span(name, parent, kind, attributes, start_time=start_ns)
+
+
+def use_span(span: Span) -> AbstractContextManager[Span]:
+    """Make `span` the current span for a block, without ending it or recording the block's exceptions."""
+    return trace.use_span(span, record_exception=False, set_status_on_exception=False)
+
+
+@contextmanager
+def child_span(name: str, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Attributes = None) -> Iterator[Span]:
+    """Run a `with` block in a new child of the current tracing span, and record any exception on that child."""
+    span = start_child_span(name, kind=kind, attributes=attributes)
+    try:
+        with use_span(span):
+            yield span
+    except Exception as error:
+        record_error(span, error)
+        raise
+    finally:
+        span.end()
+
+
+def batch_context(spans: Sequence[Span]) -> Context:
+    """Return the trace context for work that is done once for several spans, such as a group commit.
+
+    A span has only one parent, so the work belongs to the first recording span. Spans of other traces get a link to
+    that span, and all spans get the batch size as an attribute.
+    """
+    recorded = [span for span in spans if span.is_recording()]
+    if not recorded:
+        return UNTRACED
+    for span in recorded:
+        span.set_attribute(names.BATCH_SIZE, len(spans))
+    leader = recorded[0].get_span_context()
+    for span in recorded:
+        if span.get_span_context().trace_id != leader.trace_id:
+            span.add_link(leader)
+    return trace.set_span_in_context(recorded[0], Context())
+
+
+def record_error(span: Span, error: Exception) -> None:
+    """Record an exception on a tracing span.
+
+    A retryable error (`UnavailableError`, `InDoubtError`) only adds an event, because the operation may still succeed.
+    A rejection or an unexpected exception marks the span as failed.
+    """
+    if isinstance(error, UnavailableError | InDoubtError):
+        event = names.BREAKER_OPEN if error.code == "breaker-open" else names.ATTEMPT_FAILED
+        add_error_event(span, event, error.code, error.message)
+    elif isinstance(error, DockyardError):
+        add_error_event(span, names.REJECTED, error.code, error.message)
+        mark_failed(span, error.code, error.message)
+    else:
+        mark_failed(span, type(error).__name__, str(error))
+
+
+def add_error_event(span: Span, event: str, code: str, message: str) -> None:
+    """Add an event with an error's code and message to a span, without changing the span's status."""
+    span.add_event(event, {names.ERROR_TYPE: code, names.ERROR_MESSAGE: _sanitise_message(message)})
+
+
+def mark_failed(span: Span, code: str, message: str) -> None:
+    """Mark a tracing span as failed, with an error code and message. Jaeger shows such a span in red."""
+    span.set_attribute(names.ERROR_TYPE, code)
+    span.set_status(StatusCode.ERROR, _sanitise_message(message))
+
+
+def _sanitise_message(message: str) -> str:
+    """Shorten a span's error message and replace lone surrogates, which make the trace exporter drop its batch."""
+    return message[:ERROR_MESSAGE_CHARS_MAX].encode(errors="replace").decode()

@@ -1,0 +1,143 @@
+"""Bulk admin actions: `dockyard tx ... --where` applies one action to every matching transaction."""
+
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
+
+import typer
+
+from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, parse_api_error, request_json
+from dockyard_cli.client_tls import tls_verify
+from dockyard_cli.options_and_output import EXIT_FAILED, print_result
+
+if TYPE_CHECKING:
+    import httpx
+    from rich.console import RenderableType
+
+PAGE_SIZE = 200
+# Maximum requests in flight. Each one uses a transaction in the order service's database.
+CONCURRENCY = 8
+REQUEST_TIMEOUT_SECONDS = 30.0
+# The transaction state that an action searches. `compensate` applies to any state (""), the others to "parked".
+STATE_BY_ACTION = {"compensate": ""}
+
+TransactionFilter = Callable[[dict[str, Any], str], bool]
+
+# The filters of --where, by name. Each takes a transaction and the value given on the command line.
+FILTERS: Mapping[str, TransactionFilter] = {
+    "reason": lambda tx, text: text in (tx["reason"] or tx["waits_for"]),
+    "coordination": lambda tx, coordination: bool(tx["coordination"] == coordination),
+    "step": lambda tx, step: bool(tx["step"] == step),
+    "customer": lambda tx, customer: bool(tx["customer_id"] == customer),
+    "status": lambda tx, status: bool(tx["status"] == status),
+    "age": lambda tx, seconds: bool(tx["age_seconds"] >= float(seconds)),
+}
+WHERE_HELP = (
+    "Select transactions by filter instead of by id: reason=TEXT (substring), coordination=MODE, step=NAME, "
+    "customer=ID, status=STATUS or age=SECONDS (minimum). Repeat the option to require several filters."
+)
+
+
+def parse_filters(where: list[str]) -> dict[str, str]:
+    """Parse `--where` expressions of the form NAME=VALUE, and raise `typer.BadParameter` for an invalid one."""
+    filters: dict[str, str] = {}
+    for expression in where:
+        name, equals, value = expression.partition("=")
+        if name not in FILTERS or not equals or not value or (name == "age" and not value.isdecimal()):
+            raise typer.BadParameter(f"{expression!r} is not one of {', '.join(f'{name}=…' for name in FILTERS)}")
+        filters[name] = value
+    return filters
+
+
+def find_transactions(base_url: str, state: str, filters: Mapping[str, str], limit: int) -> Iterator[dict[str, Any]]:
+    """Yield up to `limit` unfinished checkouts and cancellations that match all filters, oldest first.
+
+    They are read page by page from the order service's admin API.
+    """
+    token, remaining = "", limit
+    while remaining:
+        query = {"state": state, "page_size": str(PAGE_SIZE), "page_token": token}
+        page = request_json(base_url, "GET", "/v1/transactions", params=query)
+        matches = [tx for tx in page["transactions"] if all(FILTERS[name](tx, text) for name, text in filters.items())]
+        yield from matches[:remaining]
+        remaining -= len(matches[:remaining])
+        token = page["next_page_token"]
+        if not token:
+            return
+
+
+def run_bulk_action(
+    action_type: str,
+    base_url: str,
+    where: list[str],
+    body: dict[str, Any],
+    key: str,
+    limit: int,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Apply an admin action, such as retry, to every unfinished transaction that matches `--where` filters.
+
+    Prints the outcome for each. With `dry_run`, only lists the transactions. Exits with code 1 if any action fails. An
+    interrupted run can be repeated: resolved transactions no longer match, and with the same idempotency key no action
+    is applied twice.
+    """
+    import httpx
+
+    transactions = list(
+        find_transactions(base_url, STATE_BY_ACTION.get(action_type, "parked"), parse_filters(where), limit)
+    )
+    if dry_run:
+        outcomes = [{**_summarise(item), "outcome": f"would {action_type}"} for item in transactions]
+    else:
+        client = httpx.Client(
+            base_url=base_url, timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(base_url)
+        )
+        with client, ThreadPoolExecutor(CONCURRENCY) as pool:
+            outcomes = list(pool.map(lambda item: _apply_action(client, action_type, item, body, key), transactions))
+    rejected = sum("error" in item for item in outcomes)
+    result = {
+        "key": key,
+        "dry_run": dry_run,
+        "done": len(outcomes) - rejected,
+        "rejected": rejected,
+        "outcomes": outcomes,
+    }
+    print_result(result, as_json, lambda: _render(action_type, result))
+    if rejected:
+        sys.exit(EXIT_FAILED)
+
+
+def _apply_action(
+    client: "httpx.Client", action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
+) -> dict[str, Any]:
+    import httpx
+
+    transaction_id = tx["transaction_id"]
+    try:
+        path = f"/v1/transactions/{quote(transaction_id)}/{action_type}"
+        response = client.post(path, json=body, headers={IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"})
+    except httpx.HTTPError as error:
+        return {**_summarise(tx), "error": f"no response: {error}"}
+    if response.is_success:
+        return {**_summarise(tx), "outcome": response.json()["action"]["outcome"]}
+    return {**_summarise(tx), "error": str(parse_api_error(response))}
+
+
+def _summarise(tx: dict[str, Any]) -> dict[str, Any]:
+    return {name: tx[name] for name in ("transaction_id", "coordination", "status", "step", "reason")}
+
+
+def _render(action_type: str, result: dict[str, Any]) -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli.tables import PlainTextLine, ResponsiveTable
+
+    table = ResponsiveTable("transaction", "coordination", "step", "reason", "outcome")
+    for item in result["outcomes"]:
+        outcome = item.get("error") or item["outcome"]
+        table.add_row(item["transaction_id"], item["coordination"], item["step"], item["reason"], outcome)
+    summary = f"would {action_type} {result['done']}" if result["dry_run"] else f"done {result['done']}"
+    return Group(table, PlainTextLine(f"{summary}, rejected {result['rejected']}; idempotency key {result['key']}"))

@@ -1,0 +1,70 @@
+"""The `dockyard compare` command, which benchmarks the ways to coordinate a checkout, such as saga and TCC."""
+
+import sys
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dockyard_cli.options_and_output import (
+    EXIT_FAILED,
+    JsonOption,
+    PlotOption,
+    load_plotter,
+    print_result,
+    print_stderr,
+)
+
+if TYPE_CHECKING:
+    from shop.compare.plan import ComparisonPlan
+    from shop.compare.result import ComparisonResult
+
+ORDERS_MAX = 100_000
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(compare)
+
+
+def compare(
+    orders: Annotated[int, typer.Option(min=10, max=ORDERS_MAX, help="Number of orders per mode.")] = 2000,
+    seed: Annotated[int, typer.Option(help="Random seed. Every mode gets the same generated orders.")] = 1,
+    coordination: Annotated[
+        str,
+        typer.Option(show_default="all", help="Comma-separated modes in display order, such as tcc,naive."),
+    ] = "orchestrated,choreographed,tcc,twophase,naive",
+    plot: PlotOption = None,
+    keep: Annotated[bool, typer.Option("--keep", help="Keep the temporary platform's data and logs.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Compare the cost and guarantees of the checkout coordination modes.
+
+    The modes are orchestrated and choreographed sagas, TCC, two-phase commit and naive (no coordination). Runs the same
+    orders in each mode on a temporary platform with empty databases, and removes the platform afterwards.
+
+    Exits with code 1 if any mode except naive leaves an order unfinished or fails the audit.
+    """
+    from shop.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
+    from shop.compare.result_table import render_comparison
+
+    plan = ComparisonPlan(parse_modes(coordination), orders, seed)
+    draw = None if plot is None else load_plotter("shop.compare.plot")
+    comparison = _run_comparison(plan, keep)
+    if draw is not None and plot is not None:
+        draw(comparison, plot)
+        print_stderr(f"chart saved to {plot}")
+    print_result(comparison, as_json, lambda: render_comparison(comparison))
+    broken = any(result.coordination in GUARANTEED_MODES and not result.meets_guarantees for result in comparison.modes)
+    if broken or comparison.unattributed_violations:
+        sys.exit(EXIT_FAILED)
+
+
+def _run_comparison(plan: "ComparisonPlan", keep: bool) -> "ComparisonResult":
+    import uvloop
+
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+    from dockyard_cli.local.temp_platform import temporary_platform
+    from shop.compare.runner import ComparisonRunner
+
+    with temporary_platform("compare", with_naive_allowed(PlatformOptions()), print_stderr, keep=keep) as platform:
+        return uvloop.run(ComparisonRunner(plan, platform, SystemClock(), print_stderr).run())

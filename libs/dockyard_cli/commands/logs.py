@@ -1,0 +1,115 @@
+"""The `dockyard logs` command, which shows, filters and follows the logs of a local instance."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.options_and_output import (
+    HomeOption,
+    JsonOption,
+    escape_unprintable,
+    escape_unprintable_json,
+    print_line,
+    print_stderr,
+)
+
+ORDER_ID_PREFIX = "ord_"
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(logs)
+
+
+def logs(
+    home: HomeOption,
+    which: Annotated[
+        list[str] | None,
+        typer.Argument(
+            help=f"Logs to show: a service ({', '.join(SERVICE_NAMES)}), one replica such as order-2, postgres, redis "
+            "or supervisor. Defaults to all services and the supervisor. "
+            "Add an order id to show only the lines that mention it."
+        ),
+    ] = None,
+    lines: Annotated[int, typer.Option("--lines", "-n", min=0, help="Number of recent lines to show.")] = 50,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines as they arrive.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Show or follow the logs of the local services.
+
+    With --json, prints one JSON object per log line.
+    """
+    from dockyard_cli.local import logfiles
+
+    ids = [arg for arg in which or [] if arg.startswith(ORDER_ID_PREFIX)]
+    if len(ids) > 1:
+        raise typer.BadParameter("pass only one order id")
+    paths = _find_logs(home, [arg for arg in which or [] if arg not in ids])
+    followers = {name: logfiles.LogFollower(path) for name, path in paths.items()} if follow else {}
+    if ids:
+        entries = logfiles.merge_by_time({name: logfiles.grep(path, ids[0]) for name, path in paths.items()})
+    else:
+        entries = logfiles.merge_by_time({name: logfiles.tail(path, lines) for name, path in paths.items()})
+
+    def emit(name: str, line: str) -> None:
+        if not ids or ids[0] in line:
+            print_line(format_log_line(line, as_json, name if len(paths) > 1 else ""))
+
+    if ids and not entries and not follow:
+        print_stderr(f"no log mentions {ids[0]}: see its timeline with `dockyard order show {ids[0]}`")
+    for name, line in entries[-lines:] if lines else []:
+        emit(name, line)
+    if followers:
+        logfiles.follow(followers, emit)
+
+
+def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
+    """Return the log files of the named services or processes, by process name.
+
+    A service name selects all its replicas. Without names, all services and the supervisor are selected.
+
+    Raises:
+        InvalidRequestError: If there are no logs, or a name has no log file.
+    """
+    from dockyard.errors import InvalidRequestError
+    from dockyard_cli.local.platform_home import PlatformHomeDirectory
+    from dockyard_cli.local.service_config import service_name
+
+    available = {path.stem: path for path in sorted(PlatformHomeDirectory(home).logs.glob("*.log"))}
+    if not available:
+        raise InvalidRequestError(
+            f"there are no logs in {home}: check --home, or start the platform with `dockyard up`"
+        )
+    for name in names:
+        if name not in available:
+            raise InvalidRequestError(
+                f"there is no log named {name!r} in {PlatformHomeDirectory(home).logs}: "
+                f"choose one of {', '.join(available)}"
+            )
+    selected = {*(names or (*SERVICE_NAMES, "supervisor"))}
+    return {name: path for name, path in available.items() if selected & {name, service_name(name)}}
+
+
+def format_log_line(line: str, as_json: bool, log: str = "") -> str:
+    """Format a log line as text (`12:00:01.123 INFO message order_id=…`) or as one JSON object.
+
+    Lines that are not JSON, such as those of PostgreSQL, are accepted too. `log` labels the line with its source when
+    several logs are shown together.
+    """
+    import msgspec
+
+    try:
+        fields = msgspec.json.decode(line, type=dict[str, Any])
+    except msgspec.MsgspecError:
+        service_field = {"service": log} if log else {}
+        if as_json:
+            return escape_unprintable_json(msgspec.json.encode({**service_field, "message": line}).decode())
+        return escape_unprintable(f"{log}: {line}" if log else line)
+    if as_json:
+        return escape_unprintable_json(line)
+    timestamp, level, message = (str(fields.pop(name, "")) for name in ("ts", "level", "message"))
+    exception = str(fields.pop("exception", ""))
+    rest = [f"{name}={value}" for name, value in fields.items() if name not in ("service", "logger")]
+    head = " ".join(filter(None, (timestamp[11:23], log, level, message, *rest)))
+    return "\n".join(map(escape_unprintable, (head, *exception.splitlines())))

@@ -1,0 +1,281 @@
+"""The `dockyard order` commands, which place, inspect, ship and cancel orders."""
+
+import sys
+from datetime import datetime
+from typing import TYPE_CHECKING, Annotated, Any
+from urllib.parse import quote
+
+import typer
+
+from dockyard_cli.api_client import (
+    REQUEST_TIMEOUT_SECONDS,
+    AfterOption,
+    IdempotencyKeyOption,
+    LimitOption,
+    OrderUrlOption,
+    find_platform,
+    idempotency_header,
+    order_url,
+    request_json,
+)
+from dockyard_cli.options_and_output import (
+    EXIT_FAILED,
+    EXIT_PENDING,
+    HomeOption,
+    JsonOption,
+    exit_codes_help,
+    format_money,
+    format_timestamp,
+    print_result,
+)
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from dockyard_cli.tables import ResponsiveTable
+
+WAIT_SECONDS_MAX = 60
+DISPLAY_LINES_MAX = 3
+
+IdArgument = Annotated[str, typer.Argument(help="Order id.")]
+WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Maximum seconds to wait for the result.")]
+
+
+def register(app: typer.Typer) -> None:
+    orders = typer.Typer(help="Place, show, list, ship and cancel orders.", no_args_is_help=True)
+    orders.command(epilog=exit_codes_help("the order was rejected or not placed", pending="still pending"))(place)
+    orders.command()(show)
+    orders.command()(history)
+    orders.command(name="list")(list_orders)
+    orders.command(epilog=exit_codes_help("cannot be shipped", pending="dispatched, but not yet marked shipped"))(ship)
+    orders.command(epilog=exit_codes_help("cannot be cancelled", pending="still being cancelled"))(cancel)
+    app.add_typer(orders, name="order")
+
+
+def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
+    home: HomeOption,
+    lines: Annotated[list[str], typer.Argument(help="One or more order lines as SKU=QUANTITY, such as lamp=2.")],
+    customer: Annotated[str, typer.Option(help="Customer id.")] = "ada",
+    card: Annotated[str, typer.Option(help="Card token, such as tok_ok, tok_declined or tok_slow.")] = "tok_ok",
+    zone: Annotated[str, typer.Option(help="Destination country, as two capital letters.")] = "DE",
+    coordination: Annotated[
+        str, typer.Option(help="Coordination mode: orchestrated, choreographed, tcc, twophase or naive.")
+    ] = "orchestrated",
+    key: IdempotencyKeyOption = "",
+    wait: WaitOption = 10,
+    url: OrderUrlOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Place an order and wait until it is confirmed or rejected."""
+    address = {"name": customer, "street": "Quay 1", "city": "Dockside", "postcode": "20457", "zone": zone}
+    body = {
+        "customer_id": customer,
+        "lines": [_parse_line(line) for line in lines],
+        "card_token": card,
+        "ship_to": address,
+        "coordination": coordination,
+    }
+    order = _post_and_wait(url or order_url(home), "/v1/orders", key, wait, body)
+    print_result(order, as_json, lambda: _order_table([order]))
+    if order["status"] == "pending":
+        sys.exit(EXIT_PENDING)
+    if order["status"] in {"rejected", "cancelled"}:
+        sys.exit(EXIT_FAILED)
+
+
+def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json: JsonOption = False) -> None:
+    """Dispatch a confirmed order and wait until it is marked as shipped."""
+    import asyncio
+
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.retrying_http_client import open_client
+    from shop.order_dispatch import ship_order
+
+    urls = find_platform(home).urls
+
+    async def run() -> dict[str, Any]:
+        async with open_client(urls, SystemClock(), wait) as services:
+            return await ship_order(services, order_id)
+
+    order = asyncio.run(run())
+    print_result(order, as_json, lambda: _order_table([order]))
+    if order["status"] != "shipped":
+        sys.exit(EXIT_PENDING)
+
+
+def cancel(
+    home: HomeOption,
+    order_id: IdArgument,
+    reason: Annotated[str, typer.Option(help="Reason, recorded with the order.")] = "customer changed their mind",
+    key: IdempotencyKeyOption = "",
+    wait: WaitOption = 10,
+    url: OrderUrlOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Cancel an order that has not shipped, and wait for the result."""
+    from dockyard.errors import RejectedError
+
+    base_url = url or order_url(home)
+    order = _post_and_wait(base_url, f"{_order_path(order_id)}/cancel", key, wait, {"reason": reason})
+    if order["status"] != "cancelled":
+        last = request_json(base_url, "GET", f"{_order_path(order_id)}/history")["events"][-1]
+        if last["type"] == "CancelRejected":
+            raise RejectedError(
+                f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['reason']}",
+                code="cancel-rejected",
+            )
+    print_result(order, as_json, lambda: _order_table([order]))
+    if order["status"] != "cancelled":
+        sys.exit(EXIT_PENDING)
+
+
+def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_json: JsonOption = False) -> None:
+    """Show an order and its timeline across all services.
+
+    Also shows the resources that were held for the order, and what an unfinished order is waiting for.
+    """
+    from dockyard.runtime.clock import SystemClock
+
+    base_url = url or order_url(home)
+    order = request_json(base_url, "GET", _order_path(order_id))
+    timeline = request_json(base_url, "GET", f"{_order_path(order_id)}/timeline")
+    print_result(
+        {"order": order, "timeline": timeline}, as_json, lambda: _render_order(order, timeline, SystemClock().now())
+    )
+
+
+def history(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_json: JsonOption = False) -> None:
+    """Print the events recorded for an order, oldest first.
+
+    Shows the version, time, type and data of each event in the order service's event store, such as OrderPlaced.
+    """
+    response = request_json(url or order_url(home), "GET", f"{_order_path(order_id)}/history")
+    print_result(response, as_json, lambda: _events_table(response["events"]))
+
+
+def list_orders(
+    home: HomeOption,
+    customer: Annotated[str, typer.Option(help="Show only this customer's orders.")] = "",
+    limit: LimitOption = 20,
+    after: AfterOption = "",
+    url: OrderUrlOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Print one page of orders, newest first.
+
+    Shows each order's status, customer, lines and total.
+    """
+    from dockyard_cli.tables import render_page
+
+    query = {"customer": customer, "page_size": str(limit), "page_token": after}
+    page = request_json(url or order_url(home), "GET", "/v1/orders", params=query)
+    print_result(page, as_json, lambda: render_page(_order_table(page["orders"]), page))
+
+
+def _order_path(order_id: str) -> str:
+    return f"/v1/orders/{quote(order_id, safe='')}"
+
+
+def _post_and_wait(base_url: str, path: str, key: str, wait: int, body: dict[str, Any]) -> dict[str, Any]:
+    headers = {**idempotency_header(key), "Prefer": f"wait={wait}"}
+    return request_json(
+        base_url, "POST", path, timeout_seconds=wait + REQUEST_TIMEOUT_SECONDS, json=body, headers=headers
+    )
+
+
+def _parse_line(text: str) -> dict[str, Any]:
+    sku, equals, quantity = text.partition("=")
+    if not (sku and equals and quantity.isdecimal()):
+        raise typer.BadParameter(f"{text!r} is not SKU=QUANTITY, as in lamp=2")
+    return {"sku": sku, "quantity": int(quantity)}
+
+
+def _order_table(orders: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard_cli.tables import ResponsiveTable
+
+    table = ResponsiveTable("order", "status", "customer", "lines", "total", "placed")
+    for order in orders:
+        status = f"{order['status']}: {order['reason']}" if order["reason"] else order["status"]
+        if order["parked_reason"]:
+            status = f"{status}, parked: {order['parked_reason']}"
+        lines = ", ".join(f"{line['sku']}={line['quantity']}" for line in order["lines"][:DISPLAY_LINES_MAX])
+        more = f" and {len(order['lines']) - DISPLAY_LINES_MAX} more" if len(order["lines"]) > DISPLAY_LINES_MAX else ""
+        placed = format_timestamp(order["placed_at"])
+        table.add_row(
+            order["order_id"], status, order["customer_id"], lines + more, format_money(order["total"]), placed
+        )
+    return table
+
+
+def _events_table(events: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard_cli.tables import ResponsiveTable
+
+    table = ResponsiveTable("version", "recorded", "event", "data")
+    for event in events:
+        data = ", ".join(f"{name}: {_format_value(value)}" for name, value in event["data"].items() if name != "at")
+        table.add_row(str(event["version"]), format_timestamp(event["recorded_at"]), event["type"], data)
+    return table
+
+
+def _format_value(value: Any) -> str:
+    """Format a field of an order event for display: money as an amount, lists and objects as joined values."""
+    if isinstance(value, dict):
+        return format_money(value) if "minor_units" in value else " ".join(map(_format_value, value.values()))
+    return "; ".join(map(_format_value, value)) if isinstance(value, list) else str(value)
+
+
+def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli.tables import PlainTextLine
+
+    parts: list[RenderableType] = [_order_table([order]), "", _timeline_table(timeline)]
+    if timeline["holds"]:
+        parts += ["", _holds_table(timeline, now)]
+    if timeline["trace_id"]:
+        parts.append(PlainTextLine(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
+    if timeline["waits_for"]:
+        since = f", {_format_elapsed(timeline['waits_since'], now)} so far" if timeline["waits_since"] else ""
+        parts.append(PlainTextLine(f"waiting for {timeline['waits_for']}{since}", "yellow"))
+    return Group(*parts)
+
+
+def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
+    """Build the table of an order's timeline, with times in milliseconds since the first entry."""
+    from dockyard_cli.tables import ResponsiveTable
+
+    entries = timeline["entries"]
+    start = entries[0]["at"]
+    title = f"{timeline['coordination']} order, {timeline['state']}; started {format_timestamp(start)} UTC"
+    table = ResponsiveTable("ms", "service", "event", "attempt", "detail", title=title, right=("ms",))
+    for entry in entries:
+        is_missing = entry["kind"] in {"unavailable", "purged"}
+        offset = "" if is_missing else f"{_elapsed_ms(start, entry['at']):,}"
+        attempt, detail = str(entry["attempt"] or ""), entry["detail"].replace("=", ": ")
+        table.add_row(
+            offset, entry["service"], entry["description"], attempt, detail, style="yellow" if is_missing else ""
+        )
+    return table
+
+
+def _holds_table(timeline: dict[str, Any], now: datetime) -> "RenderableType":
+    from dockyard_cli.tables import ResponsiveTable
+
+    start = timeline["entries"][0]["at"]
+    table = ResponsiveTable("from ms", "service", "resource", "duration", title="resources held", right=("from ms",))
+    for hold in timeline["holds"]:
+        duration = (
+            f"{_elapsed_ms(hold['since'], hold['until']):,} ms"
+            if hold["until"]
+            else f"{_format_elapsed(hold['since'], now)}, still held"
+        )
+        table.add_row(f"{_elapsed_ms(start, hold['since']):,}", hold["service"], hold["description"], duration)
+    return table
+
+
+def _elapsed_ms(start: str, end: str) -> int:
+    return round((datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds() * 1000)
+
+
+def _format_elapsed(since: str, now: datetime) -> str:
+    return f"{max((now - datetime.fromisoformat(since)).total_seconds(), 0.0):.1f} s"

@@ -1,0 +1,338 @@
+"""The `dockyard up`, `down`, `restart` and `status` commands, which manage a local instance."""
+
+import os
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from dockyard_cli.api_client import not_running_message
+from dockyard_cli.commands.seed import SEED_TIMEOUT_SECONDS, render_next_steps
+from dockyard_cli.options_and_output import (
+    EXIT_FAILED,
+    HomeOption,
+    JsonOption,
+    exit_codes_help,
+    print_result,
+    print_stderr,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rich.console import RenderableType
+
+    from dockyard_cli.local.options import PlatformOptions
+    from dockyard_cli.local.platform import LocalPlatform
+    from dockyard_cli.local.platform_home import PlatformHomeDirectory
+    from dockyard_cli.local.status import PlatformStatusReport, ProcessStatusReport
+    from dockyard_cli.tables import ResponsiveTable
+
+# A copy of dockyard_cli.local.service_config.PORT_OFFSET_MAX, so that every command need not import that module.
+PORT_OFFSET_MAX = 50_000
+MEBIBYTE = 1024 * 1024
+# Per service, on one machine.
+REPLICAS_MAX = 20
+# Consumers and projections poll every few seconds, so a smaller lag is normal.
+LAG_DISPLAY_THRESHOLD_SECONDS = 5.0
+
+PortOffsetOption = Annotated[
+    int | None,
+    typer.Option(
+        "--port-offset",
+        metavar="N",
+        min=0,
+        max=PORT_OFFSET_MAX,
+        show_default="the previous offset, or 0",
+        help="Add N to every port, to run several instances side by side.",
+    ),
+]
+
+LivenessTimeoutOption = Annotated[
+    float,
+    typer.Option(
+        "--liveness-timeout",
+        min=10,
+        envvar="DOCKYARD_LIVENESS_TIMEOUT_SECONDS",
+        help="Restart a process that has not responded for this many seconds.",
+    ),
+]
+
+
+ReplicasOption = Annotated[
+    str,
+    typer.Option(
+        "--replicas",
+        metavar="SERVICE=N,…",
+        help="Replicas per service, such as order=3,payment=2. The maximum is 20, and psp always has one. "
+        "The first replica uses the default ports.",
+    ),
+]
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(up)
+    app.command()(down)
+    app.command(epilog=exit_codes_help("a new process did not become ready, so the old one keeps running"))(restart)
+    app.command(epilog=exit_codes_help("the platform is down, or a process crashed, hangs or lags"))(status)
+
+
+def up(
+    home: HomeOption,
+    detach: Annotated[bool, typer.Option("--detach", "-d", help="Run in the background; return once ready.")] = False,
+    port_offset: PortOffsetOption = None,
+    liveness_timeout: LivenessTimeoutOption = 200.0,
+    replicas: ReplicasOption = "",
+    allow_naive: Annotated[
+        bool, typer.Option("--allow-naive", help="Also accept naive orders, which lose money on any failure.")
+    ] = False,
+    seed: Annotated[bool, typer.Option(help="Load the sample catalogue and carriers, as `dockyard seed` does.")] = True,
+    as_json: JsonOption = False,
+) -> None:
+    """Start PostgreSQL, Redis and the services.
+
+    Migrates the databases and, by default, loads the sample data. Restarts crashed processes until you press Ctrl-C or
+    run `dockyard down`. If the platform is already running, nothing changes, except that --allow-naive restarts the
+    order service with that setting.
+    """
+    import asyncio
+
+    from dockyard_cli.local.options import options_from_environ, with_naive_allowed
+    from dockyard_cli.local.platform import LocalPlatform
+
+    platform = LocalPlatform.open(home)
+    options = options_from_environ(os.environ, port_offset, liveness_timeout, _parse_replicas(replicas))
+    if allow_naive:
+        options = with_naive_allowed(options)
+    if detach or platform.is_up():
+        started = platform.up(options, report=_print_progress)
+        if allow_naive and not started:
+            platform.restart("order", environ=options.environ["order"])
+        if seed and started:
+            asyncio.run(_seed(platform))
+        _print_started(platform, as_json, already_up=not started, seeded=seed and started)
+    else:
+        _run_foreground(platform, options, as_json, seed=seed)
+
+
+async def _seed(platform: "LocalPlatform") -> None:
+    from dockyard.runtime.clock import SystemClock
+    from shop import sample_data
+
+    _print_progress("loading the sample catalogue and carriers")
+    await sample_data.seed(platform.urls, SystemClock(), SEED_TIMEOUT_SECONDS)
+
+
+def _parse_replicas(text: str) -> dict[str, int]:
+    """Parse `--replicas` (such as `order=3,payment=2`) into counts by service, or raise `typer.BadParameter`."""
+    counts = {}
+    for item in filter(None, text.split(",")):
+        name, _, number = item.partition("=")
+        if name not in MESSAGING_SERVICES or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
+            raise typer.BadParameter(
+                f"{item!r} is not SERVICE=N, with N from 1 to {REPLICAS_MAX} and SERVICE one of "
+                f"{', '.join(MESSAGING_SERVICES)}",
+                param_hint="--replicas",
+            )
+        counts[name] = int(number)
+    return counts
+
+
+def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_json: bool, *, seed: bool) -> None:
+    """Run the process supervisor in the foreground until it is stopped.
+
+    Once the platform is ready, load the sample data if `seed` is set, and print the URLs. If another supervisor is
+    already running, only wait for that one to be ready and print the URLs.
+    """
+    import asyncio
+
+    from dockyard.errors import DockyardError
+    from dockyard.runtime.clock import SystemClock
+    from dockyard.telemetry.logs import configure_logging
+    from dockyard_cli.local.errors import translate_write_errors
+    from dockyard_cli.local.logfiles import open_append
+    from dockyard_cli.local.supervisor import AlreadyRunningError, Supervisor
+
+    home = platform.home
+    home.create()
+
+    async def report_ready(ready: asyncio.Event) -> None:
+        await ready.wait()
+        seeded = seed
+        try:
+            if seed:
+                await _seed(platform)
+        except DockyardError as error:
+            seeded = False
+            _print_progress(f"the platform is up, but seeding failed: {error}")
+        _print_started(platform, as_json, already_up=False, seeded=seeded)
+
+    async def run() -> None:
+        ready = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            report_task = group.create_task(report_ready(ready))
+            await Supervisor(home, options, SystemClock(), _print_progress).run(on_ready=lambda _: ready.set())
+            report_task.cancel()
+
+    with translate_write_errors(home.log("supervisor")):
+        log = open_append(home.log("supervisor"))
+    with log:
+        configure_logging("supervisor", "INFO", log)
+        try:
+            asyncio.run(run())
+        except* AlreadyRunningError:
+            platform.up(options)
+            _print_started(platform, as_json, already_up=True, seeded=False)
+
+
+def _print_progress(message: str) -> None:
+    print_stderr(f"· {message}")
+
+
+def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool, seeded: bool) -> None:
+    from rich.console import Group
+
+    from dockyard_cli.client_tls import with_admin_scheme
+
+    value = {
+        "home": str(platform.home.path),
+        "already_up": already_up,
+        "seeded": seeded,
+        "services": {
+            name: {
+                "url": process.url,
+                "grpc": process.grpc_address if process.grpc_port else None,
+                "admin": with_admin_scheme(process.admin_url),
+            }
+            for name, process in platform.processes.items()
+            if name in platform.state.running
+        },
+    }
+    hints = [render_next_steps(platform.urls["order"])] if seeded else []
+    print_result(value, as_json, lambda: Group(_urls_table(value), *hints))
+
+
+def _urls_table(value: dict[str, Any]) -> "ResponsiveTable":
+    from dockyard_cli.tables import ResponsiveTable
+
+    title = f"{'already running' if value['already_up'] else 'running'} in {value['home']}"
+    table = ResponsiveTable("service", "HTTP (OpenAPI at /docs)", "gRPC (with reflection)", "admin API", title=title)
+    for name, process in sorted(value["services"].items()):
+        table.add_row(name, process["url"], process["grpc"] or "–", process["admin"])
+    return table
+
+
+def down(home: HomeOption, as_json: JsonOption = False) -> None:
+    """Stop the local platform: the services, then Redis and PostgreSQL."""
+    from dockyard_cli.local.platform import LocalPlatform
+
+    stopped = LocalPlatform.open(home).down()
+    message = f"stopped the platform in {home}" if stopped else f"nothing was running in {home}"
+    print_result({"home": str(home), "was_up": stopped}, as_json, lambda: message)
+
+
+def restart(
+    home: HomeOption,
+    which: Annotated[
+        list[str] | None, typer.Argument(help=f"Services to restart: {', '.join(SERVICE_NAMES)}. Defaults to all.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Restart local services one at a time without dropping requests.
+
+    Runs database migrations first. The new processes load the current code.
+    """
+    import uvloop
+
+    from dockyard.errors import InvalidRequestError
+    from dockyard_cli.api_client import find_platform
+    from dockyard_cli.local.migrate import migrate_all
+    from dockyard_cli.local.platform import LocalPlatform
+
+    platform = find_platform(home)
+    if not isinstance(platform, LocalPlatform):
+        raise InvalidRequestError(
+            "only a local instance can be restarted: use `docker compose restart` or `kubectl rollout restart`"
+        )
+    if unknown := {*(which or ())} - {*SERVICE_NAMES}:
+        raise InvalidRequestError(
+            f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(SERVICE_NAMES)}"
+        )
+    # Migrate first: the new code may need the new schema, and the old code is compatible with it.
+    names = which or SERVICE_NAMES
+    uvloop.run(migrate_all({name: platform.database_urls[name] for name in names}, _print_progress))
+    pids = {}
+    states = platform.state.running
+    for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:
+        if states[process].phase == "stopped":
+            _print_progress(f"skipping {process}, which is stopped")
+            continue
+        _print_progress(f"restarting {process}")
+        pids[process] = platform.rolling_restart(process)
+    print_result({"home": str(home), "pids": pids}, as_json, lambda: f"restarted {', '.join(pids)}")
+
+
+def status(home: HomeOption, as_json: JsonOption = False) -> None:
+    """Show the state of the platform's processes and any problems."""
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.local.platform import LocalPlatform
+    from dockyard_cli.local.status import get_deployment_status, get_local_status
+    from dockyard_cli.remote_deployment import RemoteDeployment
+
+    platform = LocalPlatform.open(home)
+    snapshot = (
+        get_deployment_status(home, RemoteDeployment.from_file(home))
+        if home.is_file()
+        else get_local_status(platform, SystemClock())
+    )
+    print_result(snapshot, as_json, lambda: _status_table(snapshot, platform.home))
+    for problem in () if as_json else snapshot.problems:
+        print_stderr(problem)
+    if snapshot.phase != "up" or snapshot.problems:
+        raise typer.Exit(EXIT_FAILED)
+
+
+def _status_table(snapshot: "PlatformStatusReport", home: "PlatformHomeDirectory") -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli.tables import PlainTextLine, ResponsiveTable
+
+    if not snapshot.processes:
+        return PlainTextLine(not_running_message(home))
+    numeric_columns = ("pid", "ports", "uptime s", "restarts", "CPU s", "MiB")
+    table = ResponsiveTable(
+        "process", "phase", *numeric_columns, title=f"{snapshot.phase} in {snapshot.home}", right=numeric_columns
+    )
+    for process in snapshot.processes:
+        table.add_row(
+            process.name,
+            process.phase,
+            str(process.pid or "–"),
+            " ".join(map(str, process.ports)) or "–",
+            f"{process.uptime_seconds:.0f}",
+            f"{process.restarts}{f' ({process.last_exit})' if process.last_exit else ''}",
+            "–" if process.cpu_seconds is None else f"{process.cpu_seconds:.1f}",
+            "–" if process.rss_bytes is None else f"{process.rss_bytes / MEBIBYTE:.0f}",
+        )
+    return Group(
+        table, *(PlainTextLine(message) for process in snapshot.processes for message in _health_notes(process))
+    )
+
+
+def _health_notes(process: "ProcessStatusReport") -> "Iterator[str]":
+    """Yield the notes that `dockyard status` prints about one service process.
+
+    They cover its lease for running sagas, lagging components, items that wait for an operator, and open circuit
+    breakers.
+    """
+    if process.lease and process.lease.members > 1:
+        lease_info = f"lease {process.lease.token}, {process.lease.remaining_seconds:.1f} s left"
+        yield f"{process.name}: 1 of {process.lease.members} replicas, owns {process.lease.sagas} sagas ({lease_info})"
+    for component, seconds in process.lag_seconds.items():
+        if seconds >= LAG_DISPLAY_THRESHOLD_SECONDS:
+            yield f"{process.name}: {component} lags by {seconds:.0f} s"
+    for component, count in process.parked.items():
+        yield f"{process.name}: {count} {component} parked"
+    for peer, state in process.breakers.items():
+        if state != "closed":
+            yield f"{process.name}: the circuit breaker for {peer} is open"

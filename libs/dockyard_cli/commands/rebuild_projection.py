@@ -1,0 +1,86 @@
+"""The `dockyard rebuild-projection` command, which rebuilds the CQRS read model of orders from their events.
+
+See docs/patterns.md.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import typer
+
+from dockyard.errors import UnavailableError
+from dockyard_cli.api_client import (
+    AdminUrlOption,
+    ApiResponseError,
+    IdempotencyKeyOption,
+    idempotency_header,
+    order_admin_url,
+    request_json,
+)
+from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
+
+# The order service responds to each rebuild request within a few seconds.
+REQUEST_TIMEOUT_SECONDS = 30.0
+# Long enough for a restarted or killed service to recover.
+OUTAGE_SECONDS_MAX = 60.0
+RETRY_DELAY_SECONDS = 0.25
+
+
+def register(app: typer.Typer) -> None:
+    app.command(name="rebuild-projection", epilog=exit_codes_help("not finished, or another rebuild is running"))(
+        rebuild_projection
+    )
+
+
+def rebuild_projection(
+    home: HomeOption, key: IdempotencyKeyOption = "", url: AdminUrlOption = "", as_json: JsonOption = False
+) -> None:
+    """Rebuild the order read model from events, without downtime.
+
+    Queries use the old read model until the new one is complete. If the command is interrupted, run it again to resume.
+    """
+    from dockyard.runtime.clock import SystemClock
+
+    clock, started_at = SystemClock(), SystemClock().monotonic()
+    for progress in _poll_rebuild(url or order_admin_url(home), idempotency_header(key)):
+        if not progress["is_done"]:
+            caught_up = progress["position"] >= progress["newest"]
+            suffix = "; waiting for queries on the old read model to finish" if caught_up else ""
+            print_stderr(f"rebuilding: event {progress['position']:,} of {progress['newest']:,}{suffix}")
+    seconds = round(clock.monotonic() - started_at, 1)
+    print_result({**progress, "seconds": seconds}, as_json, lambda: _render(progress, seconds))
+
+
+def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Repeat the request to rebuild the order read model until it is done, and yield each progress response.
+
+    After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
+    """
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.local.polling import pause
+
+    clock = SystemClock()
+    deadline, is_done = clock.monotonic(), False
+    while not is_done:
+        try:
+            progress = request_json(
+                base_url, "POST", "/v1/projections/orders/rebuild", REQUEST_TIMEOUT_SECONDS, headers=header
+            )
+        except (UnavailableError, ApiResponseError) as error:
+            is_transient = isinstance(error, UnavailableError) or error.details["status"] == "503"
+            if not is_transient or clock.monotonic() > deadline:
+                raise
+            pause(RETRY_DELAY_SECONDS)
+        else:
+            deadline, is_done = clock.monotonic() + OUTAGE_SECONDS_MAX, progress["is_done"]
+            yield progress
+
+
+def _render(progress: Mapping[str, Any], seconds: float) -> str:
+    quarantined = progress["quarantined_streams"]
+    suffix = (
+        f"; {quarantined} orders have events that this version cannot read, and may be out of date"
+        if quarantined
+        else ""
+    )
+    return f"rebuilt the read model up to event {progress['position']:,} in {seconds} s{suffix}"

@@ -1,0 +1,76 @@
+"""The `dockyard seed` command, which loads sample products and carriers."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dockyard_cli.api_client import find_platform
+from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+SEED_TIMEOUT_SECONDS = 120.0
+
+NEXT_COMMANDS = (
+    ("dockyard order place lamp=1 shade=1", "place an order"),
+    ("dockyard order show ORDER_ID", "see what each service did for it"),
+    ("dockyard order ship ORDER_ID", "ship it"),
+    ("dockyard trace ORDER_ID", "see its trace"),
+    ("dockyard order place lamp=1 --zone AQ", "no carrier serves AQ, so the saga compensates"),
+    ("dockyard product list", "list the catalogue; lantern is sold out"),
+)
+
+
+def register(app: typer.Typer) -> None:
+    app.command(epilog=exit_codes_help("the platform is not running, or a service was not ready in time"))(seed)
+
+
+def seed(
+    home: HomeOption,
+    timeout: Annotated[
+        float, typer.Option(min=0, metavar="SECONDS", help="How long to wait for services that are still starting.")
+    ] = SEED_TIMEOUT_SECONDS,
+    public_url: Annotated[
+        str, typer.Option(metavar="URL", help="The order service's URL to print, if a browser needs a different one.")
+    ] = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Load sample products and shipping carriers.
+
+    Waits until the products can be ordered. Safe to repeat: existing products and carriers keep their prices, stock and
+    capacity.
+    """
+    import asyncio
+
+    from rich.console import Group
+
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.tables import PlainTextLine
+    from shop import sample_data
+
+    urls = find_platform(home).urls
+    created = asyncio.run(sample_data.seed(urls, SystemClock(), timeout))
+    names = ", ".join([*created.products, *created.carriers])
+    summary = f"created {names}" if names else "the sample products and carriers already exist"
+    hints = render_next_steps(public_url or urls["order"], is_deployed=home.is_file())
+    print_result({"created": created}, as_json, lambda: Group(PlainTextLine(summary), hints))
+
+
+def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
+    """Render a list of example commands to try after the sample data is loaded.
+
+    `dockyard trace` is left out for a deployment, whose traces are in Jaeger.
+    """
+    from rich.console import Group
+
+    from dockyard_cli.tables import PlainTextLine
+
+    commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
+    steps = (*commands, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
+    width = max(len(step) for step, _ in steps)
+    return Group(
+        PlainTextLine(""),
+        PlainTextLine("Try next:", "bold"),
+        *(PlainTextLine(f"  {step:{width}}  # {description}") for step, description in steps),
+    )

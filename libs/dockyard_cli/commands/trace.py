@@ -1,0 +1,155 @@
+"""The `dockyard trace` command, which prints an order's OpenTelemetry trace as a waterfall."""
+
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+from urllib.parse import quote
+
+import typer
+
+from dockyard_cli.api_client import order_url, request_json
+from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from dockyard_cli.traces.trace_tree import TraceTree
+
+# Services export a span within half a second of its end, so a trace with no new span for this long is complete.
+QUIET_PERIOD_SECONDS = 1.0
+# Maximum time to wait for a trace to appear and become complete.
+EXPORT_TIMEOUT_SECONDS = 4.0
+TRACE_ID_PATTERN = re.compile("[0-9a-f]{32}")
+
+
+def register(app: typer.Typer) -> None:
+    app.command(epilog=exit_codes_help("the trace is not stored locally"))(trace)
+
+
+def trace(
+    home: HomeOption,
+    which: Annotated[str, typer.Argument(metavar="ORDER", help="Order id, or a trace id from a log line.")],
+    as_json: JsonOption = False,
+) -> None:
+    """Show an order's distributed trace.
+
+    Prints one line for each request, saga step and message, with its timing. A span appears when it ends, so a pending
+    order's trace is incomplete.
+
+    A local platform traces every order, except those of a benchmark. If spans are exported to your own collector, this
+    prints the trace id to look up there.
+    """
+    from dockyard.errors import NotFoundError
+
+    which = which.lower() if TRACE_ID_PATTERN.fullmatch(which.lower()) else which
+    collector = _external_collector(home)
+    if collector:
+        trace_id = which if TRACE_ID_PATTERN.fullmatch(which) else _fetch_trace_id(home, which)
+        details = {"collector": collector, "trace_id": trace_id}
+        raise NotFoundError(
+            f"spans are exported to {collector}: look up trace {trace_id} there",
+            code="trace-elsewhere",
+            details=details,
+        )
+    traces = _wait_for_traces(home, which)
+    if not traces:
+        raise NotFoundError(
+            f"no trace of {which} is stored in {home}. Check the id with `dockyard order show`. An order has no trace "
+            "if its request was not sampled (as in a benchmark), if tracing is off, or if the trace has expired",
+            code="no-trace",
+        )
+    print_result({"traces": [_trace_to_dict(item) for item in traces]}, as_json, lambda: _render(traces))
+
+
+def _external_collector(home: Path) -> str:
+    """Return the trace collector that the platform exports spans to, or "" if spans are stored locally."""
+    from dockyard_cli.local.platform_home import PlatformHomeDirectory
+    from dockyard_cli.local.process_specs import traces_endpoint
+    from dockyard_cli.local.state import load
+
+    if home.is_file():
+        return "the collector of this deployment"
+    state = load(PlatformHomeDirectory(home))
+    return "" if state.otlp_endpoint == traces_endpoint(state.persistent) else state.otlp_endpoint
+
+
+def _fetch_trace_id(home: Path, order_id: str) -> str:
+    timeline = request_json(order_url(home), "GET", f"/v1/orders/{quote(order_id, safe='')}/timeline")
+    return str(timeline["trace_id"])
+
+
+def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":
+    """Poll the span store for the traces of an order id or trace id, until they are complete or the wait times out."""
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.local.platform_home import PlatformHomeDirectory
+    from dockyard_cli.local.polling import wait_until
+    from dockyard_cli.traces.store import SpanStore
+    from dockyard_cli.traces.trace_tree import find_traces, load_trace
+
+    store, clock = SpanStore(PlatformHomeDirectory(home).traces), SystemClock()
+    traces: list[TraceTree] = []
+
+    def is_complete() -> bool:
+        traces[:] = (
+            [load_trace(store, target_id)] if TRACE_ID_PATTERN.fullmatch(target_id) else find_traces(store, target_id)
+        )
+        traces[:] = [item for item in traces if item.rows]
+        quiet_ms = clock.unix_ms() - max((item.end_ns for item in traces), default=0) / 1e6
+        return bool(traces) and quiet_ms >= QUIET_PERIOD_SECONDS * 1000
+
+    wait_until(is_complete, clock, EXPORT_TIMEOUT_SECONDS)
+    return traces
+
+
+def _trace_to_dict(item: "TraceTree") -> dict[str, Any]:
+    from dockyard_cli.traces.waterfall import NS_PER_MS
+
+    return {
+        "trace_id": item.trace_id,
+        "started_at": _format_start(item),
+        "duration_ms": (item.end_ns - item.start_ns) / NS_PER_MS,
+        "spans": [
+            {
+                "service": row.span.service,
+                "name": row.span.name,
+                "span_id": row.span.span_id,
+                "parent_id": row.span.parent_id,
+                "depth": row.depth,
+                "offset_ms": (row.span.start_ns - item.start_ns) / NS_PER_MS,
+                "duration_ms": (row.span.end_ns - row.span.start_ns) / NS_PER_MS,
+                "failure": row.span.failure,
+                "attributes": row.span.attributes,
+                "links": row.span.links,
+                "kind": row.span.kind,
+                "events": row.span.events,
+            }
+            for row in item.rows
+        ],
+    }
+
+
+def _format_start(item: "TraceTree") -> str:
+    from datetime import UTC, datetime
+
+    return datetime.fromtimestamp(item.start_ns / 1e9, UTC).isoformat(timespec="milliseconds")
+
+
+def _render(traces: "list[TraceTree]") -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli.options_and_output import format_timestamp
+    from dockyard_cli.tables import PlainTextLine
+    from dockyard_cli.traces.waterfall import NS_PER_MS, WaterfallChart
+
+    parts: list[RenderableType] = []
+    for item in traces:
+        duration_ms = (item.end_ns - item.start_ns) / NS_PER_MS
+        count = len({row.span.service for row in item.rows})
+        services = "1 service" if count == 1 else f"{count} services"
+        title = f"trace {item.trace_id}: {len(item.rows)} spans across {services} in {duration_ms:,.0f} ms"
+        parts += [
+            PlainTextLine(f"{title}; started {format_timestamp(_format_start(item))} UTC", "bold"),
+            WaterfallChart(item),
+            "",
+        ]
+    return Group(*parts[:-1])

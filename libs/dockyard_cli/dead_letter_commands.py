@@ -1,0 +1,173 @@
+"""The `dockyard dead-letters` commands, which inspect, retry and skip messages that a consumer has not applied."""
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+from urllib.parse import quote
+
+import typer
+
+from dockyard.topology import MESSAGING_SERVICES
+from dockyard_cli.api_client import find_platform, request_json
+from dockyard_cli.options_and_output import (
+    EXIT_FAILED,
+    HomeOption,
+    JsonOption,
+    exit_codes_help,
+    format_timestamp,
+    print_result,
+)
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from dockyard_cli.tables import ResponsiveTable
+
+ServiceArgument = Annotated[str, typer.Argument(help="Name of the consuming service.")]
+IdArgument = Annotated[str, typer.Argument(help="Message id, as shown by `dockyard dead-letters list`.")]
+OperatorOption = Annotated[
+    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Your name, recorded with the action.")
+]
+ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
+
+
+def create_app() -> typer.Typer:
+    group = typer.Typer(help="List, retry and skip messages that failed.", no_args_is_help=True)
+    group.command(name="list", epilog=exit_codes_help("a service is not responding"))(list_messages)
+    group.command()(retry)
+    group.command()(skip)
+    group.command()(actions)
+    return group
+
+
+def list_messages(
+    home: HomeOption,
+    state: Annotated[str, typer.Option(help="Show only messages in this state: dead-lettered or deferred.")] = "",
+    limit: Annotated[int, typer.Option(help="Maximum number of messages per service.")] = 50,
+    as_json: JsonOption = False,
+) -> None:
+    """List all services' failed (dead-lettered) and deferred messages."""
+    from dockyard.errors import UnavailableError
+
+    query = {"state": state, "page_size": str(limit)}
+    urls = find_platform(home).admin_urls
+    messages, unreachable = [], []
+    for service in MESSAGING_SERVICES:
+        try:
+            page = request_json(urls[service], "GET", "/v1/messages", params=query)
+        except UnavailableError:
+            unreachable.append(service)
+        else:
+            messages += [{"service": service, **message} for message in page["messages"]]
+    print_result(
+        {"messages": messages, "unreachable": unreachable}, as_json, lambda: _render_messages(messages, unreachable)
+    )
+    if unreachable:
+        sys.exit(EXIT_FAILED)
+
+
+def retry(
+    home: HomeOption,
+    service: ServiceArgument,
+    message_id: IdArgument,
+    operator: OperatorOption,
+    reason: ReasonOption,
+    as_json: JsonOption = False,
+) -> None:
+    """Retry a message that a consumer failed to apply (a dead letter).
+
+    Once it is applied, the deferred messages with the same ordering key are processed.
+    """
+    _apply_action(home, service, message_id, "retry", {"operator": operator, "justification": reason}, as_json)
+
+
+def skip(
+    home: HomeOption,
+    service: ServiceArgument,
+    message_id: IdArgument,
+    operator: OperatorOption,
+    reason: ReasonOption,
+    evidence: Annotated[str, typer.Option(help="Evidence that the message is safe to skip.")],
+    as_json: JsonOption = False,
+) -> None:
+    """Permanently skip a message that a consumer failed to apply (a dead letter).
+
+    The message is recorded with the operator, the reason and the evidence.
+    """
+    _apply_action(
+        home,
+        service,
+        message_id,
+        "skip",
+        {"operator": operator, "justification": reason, "evidence": evidence},
+        as_json,
+    )
+
+
+def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
+    """List operators' retries and skips of a service's messages, newest first."""
+    page = request_json(_admin_url(home, service), "GET", "/v1/messages/actions")
+    print_result(page, as_json, lambda: _actions_table(page["actions"]))
+
+
+def _apply_action(
+    home: Path, service: str, message_id: str, action_type: str, body: dict[str, str], as_json: bool
+) -> None:
+    action = request_json(
+        _admin_url(home, service), "POST", f"/v1/messages/{quote(message_id, safe='')}/{action_type}", json=body
+    )
+    print_result(action, as_json, lambda: _actions_table([action]))
+
+
+def _admin_url(home: Path, service: str) -> str:
+    from dockyard.errors import InvalidRequestError
+
+    if service not in MESSAGING_SERVICES:
+        raise InvalidRequestError(f"{service} does not consume messages: choose one of {', '.join(MESSAGING_SERVICES)}")
+    return find_platform(home).admin_urls[service]
+
+
+def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli.tables import PlainTextLine
+
+    return Group(
+        _messages_table(messages),
+        *(PlainTextLine(f"{service} is not responding: see `dockyard status`", "yellow") for service in unreachable),
+    )
+
+
+def _messages_table(messages: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard_cli.tables import ResponsiveTable
+
+    table = ResponsiveTable("service", "id", "ordering key", "event", "state", "age", "error")
+    for message in messages:
+        event, age = message["type"].rpartition(".")[2], f"{message['age_seconds']:.0f} s"
+        table.add_row(
+            message["service"],
+            message["message_id"],
+            message["subject"],
+            event,
+            message["state"],
+            age,
+            message["error"],
+        )
+    return table
+
+
+def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard_cli.tables import ResponsiveTable
+
+    table = ResponsiveTable("time", "action", "id", "ordering key", "operator", "reason", "evidence")
+    for action in entries:
+        cells = (
+            action["action_type"],
+            action["message_id"],
+            action["subject"],
+            action["operator"],
+            action["justification"],
+            action["evidence"],
+        )
+        table.add_row(format_timestamp(action["at"]), *cells)
+    return table

@@ -1,0 +1,305 @@
+"""Generation of a deployment's secrets: one directory per service, with one file per secret setting.
+
+Existing passwords and card keys are kept, so generation is safe to repeat. Only the TLS certificates and their keys are
+replaced, whenever they are issued. The container platform mounts each directory only into its own service, which reads
+it through settings such as `DOCKYARD_ORDER_DATABASE_URL_FILE`. See docs/deployment.md.
+"""
+
+import fcntl
+import os
+import re
+import secrets
+import stat
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import quote, unquote, urlsplit
+
+import msgspec
+
+from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE
+from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
+from dockyard.topology import SERVICES
+from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
+from dockyard_cli.local.database_provisioning import (
+    DatabaseSpec,
+    build_database_url,
+    can_connect,
+    database_name,
+    provision_databases,
+)
+from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard_cli.local.platform import ServiceAddress
+from dockyard_cli.local.redis import new_namespace
+from dockyard_cli.local.service_config import new_card_keys
+from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
+from dockyard_cli.remote_deployment import RemoteDeployment
+
+# Subdirectories for the infrastructure and for the CLI ("tools").
+NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
+TARGET_FILE = "target.json"
+# The certificate and private key of the CA that signs all other certificates.
+CA_KEY_PAIR_FILE = "authority.pem"
+# The PostgreSQL admin URL. It is stored next to the password file and contains the same password.
+ADMIN_URL_FILE = "admin_url"
+# The audit's read-only role, which is the same in every database.
+READONLY_ROLE = "dockyard_reader"
+DIRECTORY_HINT = "choose another directory"
+# A PostgreSQL identifier that needs no quoting.
+IDENTIFIER_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,62}")
+SERVICES_BY_NAME = {service.name: service for service in SERVICES}
+GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
+
+
+@dataclass(frozen=True, slots=True)
+class PostgresAndRedisAddresses:
+    """The `host:port` addresses at which the services connect to PostgreSQL and Redis."""
+
+    postgres: str
+    redis: str
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseLogin:
+    """The role, password and database name parsed from a database URL, and the file that contains the URL."""
+
+    path: Path
+    url: str = field(repr=False)
+    role: str
+    password: str = field(repr=False)
+    database: str
+
+
+class SecretsDirectory:
+    """A directory tree that holds the passwords, keys and TLS certificates of one deployment.
+
+    Its methods raise `HostEnvironmentError` if a file is invalid or cannot be read or written.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
+        """Generate a deployment's missing passwords, keys and connection URLs, and return the new files' paths."""
+        self._restrict_permissions()
+        with self._lock():
+            return self._generate(servers)
+
+    def _restrict_permissions(self) -> None:
+        """Create the secrets directory and make it accessible only to its owner.
+
+        The files inside are world-readable so that containers can mount them, so this is their only protection.
+        """
+        with translate_write_errors(self._directory, DIRECTORY_HINT):
+            self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not self._directory.stat().st_mode & GROUP_OTHER_PERMISSIONS:
+            return
+        unexpected = {path.name for path in self._directory.iterdir()} - {*SERVICES_BY_NAME, *NON_SERVICE_OWNERS}
+        if unexpected:
+            raise HostEnvironmentError(
+                f"{self._directory} is accessible to other users and also contains {min(unexpected)}: "
+                "use a dedicated directory for secrets"
+            )
+        self._directory.chmod(0o700)
+
+    @contextmanager
+    def _lock(self) -> Iterator[None]:
+        """Lock the secrets directory, so that concurrent runs cannot write passwords that do not match each other."""
+        with translate_write_errors(self._directory, DIRECTORY_HINT):
+            directory = os.open(self._directory, os.O_RDONLY)
+        try:
+            fcntl.flock(directory, fcntl.LOCK_EX)
+            yield
+        finally:
+            os.close(directory)
+
+    def _generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
+        created: list[Path] = []
+        admin_password = self._get_or_create(created, POSTGRES, "password", _generate_password())
+        redis_password = self._parse_redis_password(
+            self._get_or_create(created, REDIS, "redis.conf", f"requirepass {_generate_password()}\n")
+        )
+        self._get_or_create(
+            created,
+            POSTGRES,
+            ADMIN_URL_FILE,
+            f"postgresql://postgres:{quote(admin_password)}@{servers.postgres}/postgres",
+        )
+        existing = next(self._directory.glob("*/redis_namespace"), None)
+        namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
+        card_keys = self._generate_card_keys()
+        urls, reader_password = {}, _generate_password()
+        for name, service in SERVICES_BY_NAME.items():
+            role = database_name(name, "")
+            url = f"postgresql://{role}:{_generate_password()}@{servers.postgres}/{role}"
+            login = self._parse_login(name, "database_url", self._get_or_create(created, name, "database_url", url))
+            urls[name] = build_database_url(login.url, login.database, READONLY_ROLE, reader_password)
+            if service.uses_redis:
+                self._get_or_create(created, name, "redis_url", f"redis://:{quote(redis_password)}@{servers.redis}/0")
+                self._get_or_create(created, name, "redis_namespace", namespace)
+            if service.card_key_setting:
+                self._get_or_create(
+                    created, name, service.card_key_setting, card_keys.get(service.card_key_setting, "")
+                )
+        self._get_or_create(created, TOOLS, TARGET_FILE, _build_target_json(urls))
+        return created
+
+    def _parse_redis_password(self, settings: str) -> str:
+        match = re.search(r"^requirepass (\S+)", settings, re.MULTILINE)
+        if match is None:
+            raise HostEnvironmentError(
+                f"{self._directory / REDIS / 'redis.conf'} has no `requirepass PASSWORD` line: add one"
+            )
+        return match[1]
+
+    def _generate_card_keys(self) -> dict[str, str]:
+        """Generate a key pair for encrypting card tokens, or return an empty dictionary if its files already exist.
+
+        Raises:
+            HostEnvironmentError: If only one key of the pair exists.
+        """
+        paths = [
+            self._directory / name / service.card_key_setting
+            for name, service in SERVICES_BY_NAME.items()
+            if service.card_key_setting
+        ]
+        existing = [path for path in paths if path.exists()]
+        if existing and len(existing) < len(paths):
+            raise HostEnvironmentError(
+                f"{existing[0]} exists, but the other key of the pair is missing: restore it, or delete this file too"
+            )
+        return {} if existing else new_card_keys()
+
+    def issue_certificates(self) -> list[Path]:
+        """Issue new TLS certificates to every service, Prometheus and the CLI, and return the files written.
+
+        The CA is created on the first call and reused afterwards.
+        """
+        self._restrict_permissions()
+        with self._lock():
+            created: list[Path] = []
+            ca_pem = self._get_or_create(created, TOOLS, CA_KEY_PAIR_FILE, create_ca())
+            for owner in (*SERVICES_BY_NAME, PROMETHEUS, TOOLS):
+                names = [owner, *(f"{owner}-{suffix}" for suffix in ("grpc", "admin", "2-admin"))]
+                files = (*issue_certificate(ca_pem, names), extract_ca_certificate(ca_pem))
+                for name, text in zip((CERT_FILE, KEY_FILE, CA_FILE), files, strict=True):
+                    created.append(_write_atomically(self._directory / owner / "tls" / name, text))
+            return created
+
+    def _get_or_create(self, created: list[Path], owner: str, name: str, value: str) -> str:
+        """Return the content of a secret file. If the file is missing, write `value` and add its path to `created`."""
+        path = self._directory / owner / name
+        with translate_write_errors(path, DIRECTORY_HINT):
+            if path.exists():
+                return self._read(owner, name)
+        created.append(_write_atomically(path, value))
+        return value
+
+    async def create_databases(self) -> Mapping[str, str]:
+        """Create the roles and databases named in the services' URLs, and the read-only roles for the audit.
+
+        Returns:
+            The database URL of each service, by service name.
+        """
+        owners = {
+            name: self._parse_login(name, "database_url", self._read(name, "database_url")) for name in SERVICES_BY_NAME
+        }
+        admin_url, hint = self._read(POSTGRES, ADMIN_URL_FILE), f"correct {self._directory / POSTGRES / ADMIN_URL_FILE}"
+        await provision_databases(admin_url, [self._database_spec(name, owner) for name, owner in owners.items()], hint)
+        await self._check_logins(owners.values())
+        readers = self._readonly_logins(owners)
+        await create_readonly_roles(
+            admin_url,
+            [ReadOnlyDatabaseRole(login.role, login.password, owners[name].url) for name, login in readers],
+            hint,
+        )
+        await self._check_logins(login for _, login in readers)
+        return {name: owner.url for name, owner in owners.items()}
+
+    def _database_spec(self, service: str, owner: DatabaseLogin) -> DatabaseSpec:
+        if owner.role != owner.database:
+            raise HostEnvironmentError(f"{owner.path}: the role and the database must have the same name")
+        return DatabaseSpec(service, owner.database, owner.password)
+
+    def _readonly_logins(self, owners: Mapping[str, DatabaseLogin]) -> Sequence[tuple[str, DatabaseLogin]]:
+        """Return the read-only database logins in the CLI's deployment file (`target.json`), with their services.
+
+        A login that uses the database owner's role is left out.
+        """
+        self._read(TOOLS, TARGET_FILE)
+        urls = RemoteDeployment.from_file(self._directory / TOOLS / TARGET_FILE).database_urls
+        readers = [(name, self._parse_login(TOOLS, TARGET_FILE, url)) for name, url in urls.items() if name in owners]
+        return [(name, login) for name, login in readers if login.role != owners[name].role]
+
+    async def _check_logins(self, logins: Iterable[DatabaseLogin]) -> None:
+        """Connect with each database login, and raise `HostEnvironmentError` for the first one that fails."""
+        for login in logins:
+            if not await can_connect(login.url, f"correct {login.path}"):
+                raise HostEnvironmentError(
+                    f"cannot log in with {login.path}, and the admin user in "
+                    f"{self._directory / POSTGRES / ADMIN_URL_FILE} may not create roles: "
+                    f"have a database administrator create the role {login.role} and its database"
+                )
+
+    def _parse_login(self, owner: str, name: str, url: str) -> DatabaseLogin:
+        """Parse a database URL from a secret file.
+
+        Raises:
+            HostEnvironmentError: If the URL is malformed, or its role or database name would need quoting.
+        """
+        path = self._directory / owner / name
+        if not is_parseable_url(url):
+            raise HostEnvironmentError(f"{path}: the URL {MALFORMED_URL_MESSAGE}")
+        parts = urlsplit(url)
+        login = DatabaseLogin(
+            path, url, unquote(parts.username or ""), unquote(parts.password or ""), parts.path.strip("/")
+        )
+        if not (IDENTIFIER_PATTERN.fullmatch(login.role) and IDENTIFIER_PATTERN.fullmatch(login.database)):
+            raise HostEnvironmentError(f"{path}: role and database names may contain only a-z, 0-9 and _")
+        return login
+
+    def _read(self, owner: str, name: str) -> str:
+        path = self._directory / owner / name
+        try:
+            text = path.read_text(encoding="utf-8").strip()
+        except UnicodeDecodeError:
+            text = ""
+        except OSError as error:
+            raise HostEnvironmentError(
+                f"{path} cannot be read ({error.strerror}): create it with `dockyard secrets create {self._directory}`"
+            ) from None
+        if not text:
+            raise HostEnvironmentError(f"{path} is empty or not text: restore it, or delete it to generate a new one")
+        return text
+
+
+def _write_atomically(path: Path, text: str) -> Path:
+    """Write a read-only file atomically, so that a crash never leaves a partial file, and return its path."""
+    with translate_write_errors(path, DIRECTORY_HINT):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        temp_path = path.with_name(f".{path.name}.unfinished")
+        temp_path.unlink(missing_ok=True)
+        temp_path.write_text(text)
+        # World-readable, because containers run with their own user ids.
+        temp_path.chmod(0o444)
+        temp_path.replace(path)
+    return path
+
+
+def _generate_password() -> str:
+    return secrets.token_urlsafe(24)
+
+
+def _build_target_json(database_urls: Mapping[str, str]) -> str:
+    """Build the JSON file that tells the CLI (`--target`) a deployment's service addresses and database URLs.
+
+    Service names are used as host names, so the file works only inside the deployment's network.
+    """
+    services = {
+        name: ServiceAddress(
+            name, service.http_port, service.grpc_port, f"http://{name}-admin:{service.admin_http_port}"
+        )
+        for name, service in SERVICES_BY_NAME.items()
+    }
+    return msgspec.json.encode(RemoteDeployment(services, dict(database_urls))).decode()

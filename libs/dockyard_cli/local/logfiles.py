@@ -1,0 +1,102 @@
+"""Rotation, searching and tailing of a local instance's log files."""
+
+import io
+import os
+import re
+import shutil
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from pathlib import Path
+
+from dockyard_cli.local.polling import pause
+
+# Rotation threshold. Each process has at most two files: the current log and one backup.
+LOG_BYTES_MAX = 16 * 1024 * 1024
+BLOCK_BYTES = 64 * 1024
+# The services write `{"ts":"2026-01-02T03:04:05.678+00:00",…`, PostgreSQL `2026-01-02 03:04:05.678 UTC …`.
+TIMESTAMP_PATTERN = re.compile(r'^(?:\{"ts":")?(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d\.\d{3})')
+
+
+def rotate(directory: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
+    """Rotate every log file in `directory` that is larger than `bytes_max`.
+
+    The writing process keeps the file open, so the file is copied and then truncated. Lines written between those two
+    steps are lost. If the disk is full, the log is truncated without a backup, which frees space.
+    """
+    for log in directory.glob("*.log"):
+        if log.stat().st_size > bytes_max:
+            backup = log.with_name(log.name + ".1")
+            try:
+                shutil.copyfile(log, backup)
+            except OSError:
+                backup.unlink(missing_ok=True)
+            os.truncate(log, 0)
+
+
+def open_append(log: Path) -> io.TextIOWrapper:
+    """Open a log file for unbuffered appending, so that a write that fails on a full disk is not retried."""
+    return io.TextIOWrapper(log.open("ab", buffering=0), write_through=True)
+
+
+def tail(log: Path, lines_max: int) -> list[str]:
+    """Return the last `lines_max` lines of a log file."""
+    blocks: list[bytes] = []
+    newlines = 0
+    with log.open("rb") as file:
+        position = file.seek(0, os.SEEK_END)
+        while position > 0 and newlines <= lines_max:
+            step = min(BLOCK_BYTES, position)
+            position = file.seek(position - step)
+            blocks.append(file.read(step))
+            newlines += blocks[-1].count(b"\n")
+    return b"".join(reversed(blocks)).decode(errors="replace").splitlines()[-lines_max:] if lines_max else []
+
+
+def grep(log: Path, text: str) -> Iterator[str]:
+    """Yield the lines that contain `text` from a log file and its rotated backup, oldest first."""
+    for path in (log.with_name(log.name + ".1"), log):
+        if path.exists():
+            with path.open("rb") as file:
+                yield from (line.decode(errors="replace").rstrip("\n") for line in file if text.encode() in line)
+
+
+def merge_by_time(logs: Mapping[str, Iterable[str]]) -> list[tuple[str, str]]:
+    """Merge the lines of several logs by timestamp into (log name, line) pairs."""
+    stamped = []
+    for name, lines in logs.items():
+        stamp = ""
+        for line in lines:
+            # A line without a timestamp continues the previous line.
+            match = TIMESTAMP_PATTERN.search(line)
+            stamp = f"{match[1]}T{match[2]}" if match else stamp
+            stamped.append((stamp, name, line))
+    return [(name, line) for _, name, line in sorted(stamped, key=lambda entry: entry[0])]
+
+
+class LogFollower:
+    """Reader of the lines appended to a log file, like `tail -f`. It continues after a rotation."""
+
+    def __init__(self, log: Path) -> None:
+        self._log = log
+        self._position = log.stat().st_size
+        self._partial_line = b""
+
+    def read_new_lines(self) -> Iterator[str]:
+        """Yield the complete lines appended to the log file since the previous call."""
+        size = self._log.stat().st_size
+        if size < self._position:
+            self._position, self._partial_line = 0, b""
+        with self._log.open("rb") as file:
+            file.seek(self._position)
+            self._partial_line += file.read()
+            self._position = file.tell()
+        *lines, self._partial_line = self._partial_line.split(b"\n")
+        yield from (line.decode(errors="replace") for line in lines)
+
+
+def follow(followers: Mapping[str, LogFollower], write: Callable[[str, str], object]) -> None:
+    """Poll several log files until interrupted, and call `write` with the log's name and each new line."""
+    while True:
+        for name, follower in followers.items():
+            for line in follower.read_new_lines():
+                write(name, line)
+        pause()

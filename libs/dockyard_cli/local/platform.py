@@ -1,0 +1,341 @@
+"""Python API to start, inspect and stop the platform on this machine, and to kill or restart its processes.
+
+Example:
+    platform = LocalPlatform.open(home)
+    platform.up()
+    pid = platform.kill("payment")  # SIGKILL. The supervisor restarts the service.
+    platform.wait_ready("payment", not_pid=pid)
+    platform.down()
+"""
+
+import os
+import signal
+import subprocess
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from dockyard.errors import NotFoundError, UnavailableError
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
+from dockyard.topology import HOST, ServiceSpec
+from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.local import control_requests, orphans, state
+from dockyard_cli.local.detached_supervisor import SupervisorArgs, launch_supervisor
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.options import PlatformOptions, options_from_environ
+from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.processes import send_signal, wait_for_exit
+from dockyard_cli.local.service_config import (
+    process_names,
+    service_environ,
+    service_name,
+    services_at_offset,
+    with_replicas,
+)
+from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
+
+# Covers all shutdown stages: the order service, then the other services, then the servers.
+STOP_TIMEOUT_SECONDS = 60.0
+READY_TIMEOUT_SECONDS = 60.0
+# The new process becomes ready, then the old one drains and exits.
+ROLLING_RESTART_TIMEOUT_SECONDS = READY_TIMEOUT_SECONDS + 25.0
+
+
+def _ignore(_: str) -> None:
+    """Discard a progress message. This is the default callback when the caller wants no progress output."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceAddress:
+    """Host and ports of a service. `admin_url` is the base URL of its admin API, or empty if unknown."""
+
+    host: str
+    http_port: int
+    grpc_port: int
+    admin_url: str = ""
+
+
+class LocalPlatform:
+    """Handle for starting, stopping and inspecting the platform (services, PostgreSQL, Redis) on this machine.
+
+    All information comes from the state file in the data directory, so any process can use the handle, not only the one
+    that started the platform.
+    """
+
+    def __init__(self, home: PlatformHomeDirectory, clock: Clock) -> None:
+        self._home = home
+        self._clock = clock
+        self._supervisor: subprocess.Popen[bytes] | None = None
+
+    @classmethod
+    def open(cls, home: Path | None = None, clock: Clock | None = None) -> "LocalPlatform":
+        """Return a handle for the local platform in the data directory `home`, or in the default directory.
+
+        Nothing is started, and the directory need not exist yet.
+        """
+        return cls(PlatformHomeDirectory((home or default_home()).absolute()), clock or SystemClock())
+
+    @property
+    def home(self) -> PlatformHomeDirectory:
+        return self._home
+
+    @property
+    def state(self) -> RecordedPlatformState:
+        """The local platform's current ports, secrets and processes, read from its state file on every access.
+
+        Raises:
+            HostEnvironmentError: If the state file cannot be read.
+        """
+        return state.load(self._home)
+
+    def is_up(self) -> bool:
+        """Return whether the local platform's process supervisor is alive. The services may still be starting."""
+        supervisor = self.state.supervisor
+        return supervisor is not None and is_alive(supervisor)
+
+    def up(
+        self,
+        options: PlatformOptions | None = None,
+        *,
+        stop_with_parent: bool = False,
+        report: Callable[[str], None] = _ignore,
+    ) -> bool:
+        """Start the local platform's servers and services in the background, and wait until they are ready.
+
+        With `stop_with_parent`, the platform shuts down when this object is dropped or this process exits, even if it
+        is killed.
+
+        Returns:
+            False if the platform was already running.
+
+        Raises:
+            HostEnvironmentError: If the platform cannot be started.
+        """
+        options = options or options_from_environ(os.environ)
+        started, process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
+        if started:
+            # Any previous supervisor has exited, or the new one could not have locked the data directory.
+            self._reap_supervisor()
+            self._supervisor = process
+        else:
+            self._attach(options)
+        return started
+
+    def _attach(self, options: PlatformOptions) -> None:
+        """Wait until an already running local platform is ready, and check its ports and replicas against `options`."""
+        self._wait(
+            lambda: self.state.phase == "up" or not self.is_up(), READY_TIMEOUT_SECONDS, "the platform is not ready"
+        )
+        offset = self.state.persistent.port_offset
+        running = {name for name in self.state.running if name in self.processes}
+        if not self.is_up():
+            raise HostEnvironmentError(
+                f"a concurrent start in {self._home.path} failed (see {self._home.log('supervisor')}): try again"
+            )
+        if options.port_offset not in (None, offset):
+            raise HostEnvironmentError(
+                f"{self._home.path} is already up with port offset {offset}: run `dockyard down` first, "
+                f"or start another instance with --home"
+            )
+        if options.replicas and running != {*process_names(options.services, options.replicas)}:
+            raise HostEnvironmentError(
+                f"{self._home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
+            )
+
+    def down(self) -> bool:
+        """Stop the local instance and wait for all its processes to exit. Return False if none was running.
+
+        A supervisor that does not stop in time is killed. Processes left by a crashed supervisor are terminated too.
+        """
+        supervisor = self.state.supervisor
+        signalled = supervisor is not None and send_signal(supervisor, signal.SIGTERM)
+        if supervisor is not None and wait_for_exit([supervisor], self._clock, STOP_TIMEOUT_SECONDS):
+            send_signal(supervisor, signal.SIGKILL)
+        self._reap_supervisor()
+        current = self.state
+        leftovers = orphans.find(current)
+        orphans.terminate(current, self._clock)
+        if current.phase != "down":
+            # If the disk is full, the stale state file stays. It only lists processes that have exited.
+            with suppress(HostEnvironmentError):
+                state.save(self._home, current.stopped())
+        return signalled or bool(leftovers)
+
+    def _reap_supervisor(self) -> None:
+        """Wait for the process supervisor to exit, if it was started through this platform handle."""
+        if self._supervisor is not None:
+            if self._supervisor.stdin is not None:
+                self._supervisor.stdin.close()
+            self._supervisor.wait()
+            self._supervisor = None
+
+    # Inspection.
+
+    @property
+    def services(self) -> Mapping[str, ServiceSpec]:
+        """All services of the local platform by name, with their ports, including those that are not running."""
+        return services_at_offset(self.state.persistent.port_offset)
+
+    @property
+    def processes(self) -> Mapping[str, ServiceSpec]:
+        """All service processes by name, with their ports. Additional replicas are named like `order-2`."""
+        persistent = self.state.persistent
+        return with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
+
+    def replicas(self, name: str) -> Mapping[str, ServiceSpec]:
+        """Return the processes of the service `name`, with their ports, by process name."""
+        return {process: service for process, service in self.processes.items() if service.name == name}
+
+    @property
+    def urls(self) -> Mapping[str, str]:
+        """The HTTP base URL of each service."""
+        return {name: service.url for name, service in self.services.items()}
+
+    @property
+    def addresses(self) -> Mapping[str, ServiceAddress]:
+        """The host and ports of each service. The gRPC port is 0 if a service has no gRPC API."""
+        return {
+            name: ServiceAddress(HOST, service.http_port, service.grpc_port, service.admin_url)
+            for name, service in self.services.items()
+        }
+
+    @property
+    def admin_urls(self) -> Mapping[str, str]:
+        """The base URL of each service's admin API, which also serves its metrics."""
+        return {name: with_admin_scheme(service.admin_url) for name, service in self.services.items()}
+
+    @property
+    def database_urls(self) -> Mapping[str, str]:
+        """The URL of each service's database, including the password."""
+        return self.state.database_urls
+
+    @property
+    def redis_url(self) -> str:
+        return self.state.redis_url
+
+    @property
+    def redis_namespace(self) -> str:
+        return self.state.persistent.redis_namespace
+
+    def environment(self, name: str) -> dict[str, str]:
+        """Return the environment variables that the supervisor sets for a service process."""
+        current = self.state
+        urls = current.database_urls[service_name(name)], current.redis_url, current.otlp_endpoint
+        return service_environ(name, self.processes, *urls, current.persistent)
+
+    def process_state(self, name: str) -> RecordedProcessState:
+        """Return the recorded state of a service or server process.
+
+        Raises:
+            NotFoundError: If the instance has no such process.
+        """
+        current = self.state.running.get(name)
+        if current is None:
+            raise NotFoundError(f"the instance in {self._home.path} has no process named {name}")
+        return current
+
+    def pid(self, name: str) -> int:
+        """Return the pid of a local service, or of a server such as PostgreSQL that the supervisor started.
+
+        Raises:
+            NotFoundError: If the process is not running.
+        """
+        return self._live_process(name).pid
+
+    def _live_process(self, name: str) -> ProcessIdentity:
+        process = self.process_state(name).process
+        if process is None or not is_alive(process):
+            raise NotFoundError(f"{name} is not running")
+        return process
+
+    # Fault injection and restarts.
+
+    def kill(self, name: str, signum: signal.Signals = signal.SIGKILL) -> int:
+        """Send a signal, SIGKILL by default, to a local service or server process, and return its pid.
+
+        The supervisor restarts the process if it exits.
+
+        Raises:
+            NotFoundError: If the process is not running.
+        """
+        process = self._live_process(name)
+        if not send_signal(process, signum):
+            raise NotFoundError(f"{name} exited before the signal was sent")
+        return process.pid
+
+    def restart(
+        self, name: str, environ: Mapping[str, str] | None = None, environ_once: Mapping[str, str] | None = None
+    ) -> int:
+        """Stop a service gracefully, start it again, and return the new pid once it is ready.
+
+        `environ` replaces the service's extra environment variables. `environ_once` applies only to the next start.
+        """
+        self._send_request(name, should_run=True, environ=environ, environ_once=environ_once)
+        return self.wait_ready(name)
+
+    def rolling_restart(self, name: str) -> int:
+        """Replace a service process without downtime, and return the new pid once the old process has exited.
+
+        The old process is stopped only after the new one is ready. If the service is not running, it is started.
+
+        Raises:
+            UnavailableError: If the new process does not become ready. The old one keeps running.
+        """
+        previous = self.process_state(name).process
+        self._send_request(name, should_run=True, rolling=True, timeout_seconds=ROLLING_RESTART_TIMEOUT_SECONDS)
+        pid = self.wait_ready(name)
+        if previous is not None and pid == previous.pid:
+            raise UnavailableError(
+                f"the new {name} process did not become ready, so the old one keeps running: see `dockyard logs {name}`"
+            )
+        return pid
+
+    def stop(self, name: str) -> None:
+        """Stop a service gracefully. It stays down until `restart` is called."""
+        self._send_request(name, should_run=False)
+
+    def _send_request(
+        self,
+        name: str,
+        *,
+        should_run: bool,
+        environ: Mapping[str, str] | None = None,
+        environ_once: Mapping[str, str] | None = None,
+        rolling: bool = False,
+        timeout_seconds: float = READY_TIMEOUT_SECONDS,
+    ) -> None:
+        """Send a stop or restart request to the supervisor, and wait until the supervisor has applied it."""
+        self.process_state(name)
+        all_requests = control_requests.load(self._home)
+        serial = all_requests[name].serial + 1 if name in all_requests else 1
+        request = control_requests.StopOrRestartRequest(
+            serial, should_run, None if environ is None else dict(environ), dict(environ_once or {}), rolling
+        )
+        control_requests.save(self._home, all_requests | {name: request})
+        supervisor = self.state.supervisor
+        if supervisor is None or not send_signal(supervisor, signal.SIGUSR1):
+            raise UnavailableError(f"the platform in {self._home.path} is not up")
+        self._wait(lambda: self.process_state(name).serial >= serial, timeout_seconds, f"{name} has not stopped")
+
+    def wait_ready(self, name: str, *, not_pid: int = 0, timeout_seconds: float = READY_TIMEOUT_SECONDS) -> int:
+        """Wait until a service is ready with a pid other than `not_pid`, and return its pid.
+
+        Raises:
+            UnavailableError: If the timeout expires.
+        """
+
+        def is_ready() -> bool:
+            current = self.process_state(name)
+            return current.phase == "ready" and current.process is not None and current.process.pid != not_pid
+
+        self._wait(is_ready, timeout_seconds, f"{name} is not ready")
+        process = self.process_state(name).process
+        assert process is not None
+        return process.pid
+
+    def _wait(self, condition: Callable[[], bool], timeout_seconds: float, message: str) -> None:
+        if not wait_until(condition, self._clock, timeout_seconds):
+            raise UnavailableError(f"{message} after {timeout_seconds:.0f} s; see {self._home.logs}")

@@ -1,0 +1,74 @@
+"""Blocking polling loops that wait for other processes to become ready or to exit."""
+
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard_cli.local.errors import HostEnvironmentError
+
+# Initial polling interval. One check takes well under a millisecond.
+POLL_INTERVAL_SECONDS = 0.01
+# Long waits back off to this interval, because some conditions are expensive to check.
+POLL_INTERVAL_SECONDS_MAX = 0.1
+BACKOFF_FACTOR = 1.25
+LOG_TAIL_BYTES = 2_000
+# PostgreSQL logs the cause of a failure with this marker. Later lines only report the shutdown.
+FATAL_MARKER = "FATAL:"
+
+
+def wait_until(condition: Callable[[], bool], clock: Clock, timeout_seconds: float) -> bool:
+    """Poll `condition` with exponential backoff until it is true. Return False on timeout.
+
+    This blocks the thread, so do not call it in an event loop.
+    """
+    deadline = clock.monotonic() + timeout_seconds
+    interval_seconds = POLL_INTERVAL_SECONDS
+    while not condition():
+        if clock.monotonic() > deadline:
+            return False
+        pause(interval_seconds)
+        interval_seconds = min(interval_seconds * BACKOFF_FACTOR, POLL_INTERVAL_SECONDS_MAX)
+    return True
+
+
+def pause(seconds: float = POLL_INTERVAL_SECONDS) -> None:
+    """Sleep between two polls, blocking the thread."""
+    time.sleep(seconds)  # noqa: TID251  (other processes run in real time and send no notification)
+
+
+def wait_ready(
+    process: "subprocess.Popen[bytes]",
+    is_ready: Callable[[], bool],
+    name: str,
+    log: Path,
+    *,
+    timeout_seconds: float,
+    clock: Clock | None = None,
+) -> None:
+    """Block until `is_ready` returns True for a process that was just started.
+
+    Raises:
+        HostEnvironmentError: If the process exits first, or if the timeout expires, which kills the process.
+    """
+    clock = clock or SystemClock()
+    deadline = clock.monotonic() + timeout_seconds
+    while not is_ready():
+        try:
+            code = process.wait(POLL_INTERVAL_SECONDS)
+        except subprocess.TimeoutExpired:
+            if clock.monotonic() > deadline:
+                process.kill()
+                process.wait()
+                raise HostEnvironmentError(f"{name} was not ready after {timeout_seconds:.0f} s; see {log}") from None
+        else:
+            raise HostEnvironmentError(
+                f"{name} exited with code {code} during startup: {last_error_line(log)} (see {log})"
+            )
+
+
+def last_error_line(log: Path) -> str:
+    """Return the last `FATAL:` line near the end of a log file, or the last line if there is none."""
+    lines = log.read_bytes()[-LOG_TAIL_BYTES:].decode(errors="replace").strip().splitlines() if log.exists() else []
+    return next((line for line in reversed(lines) if FATAL_MARKER in line), lines[-1] if lines else "no log output")

@@ -1,0 +1,97 @@
+"""Selection and reservation of free ports on the loopback interface."""
+
+import errno
+import secrets
+import socket
+from collections import deque
+
+from dockyard.topology import HOST
+from dockyard_cli.local.errors import HostEnvironmentError
+
+# Above the service ports of most instances, and below the ephemeral port range of Linux.
+FIRST_PORT = 30_000
+PORT_COUNT = 2_700
+# Another process can take a free port before it is reserved, but is unlikely to do so repeatedly.
+ATTEMPTS_MAX = 100
+
+# Ports that `free_port` returned recently.
+_recent_ports: deque[int] = deque(maxlen=PORT_COUNT // 10)
+
+
+class PortReservations:
+    """Set of TCP ports reserved for this process and its children, until released or this process exits.
+
+    Services listen with SO_REUSEPORT for rolling restarts, so the kernel lets all processes of a user share a port. Two
+    instances that picked the same port at the same time would receive each other's requests. A reservation prevents
+    this by binding the UDP port with the same number as an exclusive lock.
+    """
+
+    def __init__(self) -> None:
+        self._sockets: dict[int, socket.socket] = {}
+
+    def try_reserve(self, port: int) -> bool:
+        """Reserve a TCP port for this process and its children. Return False if it is in use or already reserved."""
+        if not _is_unused(port):
+            return False
+        udp_socket = socket.socket(type=socket.SOCK_DGRAM)
+        if not _try_bind(udp_socket, port):
+            udp_socket.close()
+            return False
+        self._sockets[port] = udp_socket
+        return True
+
+    def reserve_or_pick(self, port: int) -> int:
+        """Reserve and return `port`, or a random free port if `port` is 0 or unavailable.
+
+        Raises:
+            HostEnvironmentError: If no port can be reserved.
+        """
+        for _ in range(ATTEMPTS_MAX):
+            if port and self.try_reserve(port):
+                return port
+            port = free_port()
+        raise HostEnvironmentError(
+            f"cannot reserve a port on {HOST} after {ATTEMPTS_MAX} attempts: stop the programs that compete for ports"
+        )
+
+    def release(self) -> None:
+        for udp_socket in self._sockets.values():
+            udp_socket.close()
+        self._sockets.clear()
+
+
+def is_free(port: int) -> bool:
+    """Return whether a port is neither in use nor reserved by an instance."""
+    with socket.socket(type=socket.SOCK_DGRAM) as udp_socket:
+        return _is_unused(port) and _try_bind(udp_socket, port)
+
+
+def _is_unused(port: int) -> bool:
+    with socket.socket() as probe:
+        # Like the servers, ignore connections in TIME_WAIT.
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        return _try_bind(probe, port)
+
+
+def _try_bind(probe: socket.socket, port: int) -> bool:
+    try:
+        probe.bind((HOST, port))
+    except OSError as error:
+        if error.errno in (errno.EADDRINUSE, errno.EACCES):
+            return False
+        raise
+    return True
+
+
+def free_port() -> int:
+    """Return a random free port below the ephemeral range, where no outgoing connection can take it.
+
+    Recently returned ports are skipped, because their server may not be listening yet or may be restarting.
+    """
+    port = next(port for port in iter(_random_port, None) if port not in _recent_ports and is_free(port))
+    _recent_ports.append(port)
+    return port
+
+
+def _random_port() -> int:
+    return FIRST_PORT + secrets.randbelow(PORT_COUNT)

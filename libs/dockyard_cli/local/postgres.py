@@ -1,0 +1,279 @@
+"""Management of a local PostgreSQL server: finding its binaries, running initdb, starting and stopping."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import quote
+
+from dockyard.topology import HOST
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
+from dockyard_cli.local.polling import last_error_line, wait_ready
+from dockyard_cli.local.server_executables import read_version, search_directories
+
+MAJOR_VERSION_MIN = 14
+SUPERUSER = "dockyard"
+INITDB_TIMEOUT_SECONDS = 60.0
+# Allows time to replay the WAL after a crash.
+START_TIMEOUT_SECONDS = 60.0
+STOP_TIMEOUT_SECONDS = 20.0
+PID_FILE = "postmaster.pid"
+# Until its first checkpoints, a server has no WAL segments to recycle, and commits wait while it fills each new one
+# with zeros. With the default of 16 MB, that delays one order in a thousand by 100 ms or more.
+WAL_SEGMENT_MB = 2
+
+# fsync and synchronous_commit stay on, so that durability is the same as in production.
+SETTINGS = {
+    "listen_addresses": HOST,
+    "unix_socket_directories": "",
+    "max_connections": "200",
+    # Two-phase commit needs one per participant for each order in flight.
+    "max_prepared_transactions": "256",
+    "shared_buffers": "256MB",
+    "max_wal_size": "2GB",
+    "checkpoint_timeout": "15min",
+    # All statements are short, so compiling one would cost more than running it.
+    "jit": "off",
+    # Query plans do not depend on detailed statistics (ADR 29), and collecting them occupies a core for seconds.
+    "default_statistics_target": "10",
+    "log_line_prefix": "%m [%p] %d ",
+}
+_VERSION = re.compile(r"\(PostgreSQL\) (\d+)")
+
+
+@dataclass(frozen=True, slots=True)
+class PostgresBinaries:
+    """Directory and major version of the `initdb` and `postgres` executables of one installation."""
+
+    directory: Path
+    major: int
+
+    def path(self, name: str) -> str:
+        return str(self.directory / name)
+
+
+@dataclass(frozen=True, slots=True)
+class PostgresConfig:
+    """Configuration of a local PostgreSQL server. `password` is the password of the superuser."""
+
+    data: Path
+    log: Path
+    port: int
+    password: str = field(repr=False)
+    user: OsUser | None = None
+    settings: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def admin_url(self) -> str:
+        return f"postgresql://{SUPERUSER}:{quote(self.password, safe='')}@{HOST}:{self.port}/postgres"
+
+
+def find_binaries(search_path: str, *, major: int | None = None) -> PostgresBinaries:
+    """Return the first supported PostgreSQL installation on `search_path` or in the virtual environment.
+
+    If `major` is given, only that major version is accepted.
+
+    Raises:
+        HostEnvironmentError: If no installation matches.
+    """
+    candidates = [*find_installations(search_path)]
+    for binaries in candidates:
+        if binaries.major >= MAJOR_VERSION_MIN and major in (None, binaries.major):
+            return binaries
+    versions = ", ".join(str(binaries.major) for binaries in candidates)
+    found = f"only version {versions} was found" if candidates else "none was found"
+    if major is not None:
+        raise HostEnvironmentError(
+            f"the data directory was created by PostgreSQL {major}, but {found}: put version {major} on the PATH, "
+            f"or use a new directory with --home"
+        )
+    raise HostEnvironmentError(
+        f"PostgreSQL {MAJOR_VERSION_MIN} or newer is required, but {found}: "
+        f"install it, run `make install`, or set DOCKYARD_POSTGRES_URL"
+    )
+
+
+def find_installations(search_path: str) -> Iterator[PostgresBinaries]:
+    """Yield every PostgreSQL installation that has both `initdb` and `postgres`, in order of preference."""
+    for directory in dict.fromkeys(
+        filter(None, map(_resolve_bin_directory, search_directories("postgres", search_path)))
+    ):
+        if version := _VERSION.search(read_version(directory / "postgres")):
+            yield PostgresBinaries(directory, int(version[1]))
+
+
+def _resolve_bin_directory(directory: Path) -> Path | None:
+    """Return the real directory of `initdb` and `postgres`, following symlinks.
+
+    The result is None if one of them is missing, or if they belong to different installations.
+    """
+    if not all(os.access(directory / name, os.X_OK) for name in ("initdb", "postgres")):
+        return None
+    server = (directory / "postgres").resolve().parent
+    return server if (directory / "initdb").resolve().parent == server else None
+
+
+def ensure_accessible(binaries: PostgresBinaries, user: OsUser | None, copy_dir: Path) -> PostgresBinaries:
+    """Return PostgreSQL binaries that `user` can run, copying them to `copy_dir` if they are inaccessible.
+
+    A copy is typically needed when the virtual environment is in root's home directory.
+    """
+    if find_blocking_directory(binaries.directory / "postgres", user) is None:
+        return binaries
+    copied = _copy_installation(binaries.directory, copy_dir)
+    check_reachable(copied / "postgres", user)
+    return PostgresBinaries(copied, binaries.major)
+
+
+def _copy_installation(directory: Path, copy_dir: Path) -> Path:
+    """Copy a PostgreSQL wheel's installation and shared libraries, and return the new `bin` directory.
+
+    The relative layout is preserved, so that the executables still find the libraries.
+    """
+    install, package = directory.parent, directory.parent.parent
+    target = copy_dir / package.name / install.name
+    if not (target / ".complete").exists():
+        shutil.copytree(install, target, symlinks=True, dirs_exist_ok=True)
+        libraries = package.with_name(f"{package.name}.libs")
+        if libraries.is_dir():
+            shutil.copytree(libraries, copy_dir / libraries.name, dirs_exist_ok=True)
+        (target / ".complete").touch()
+    return target / directory.name
+
+
+def read_data_version(data: Path) -> int | None:
+    """Return the PostgreSQL major version of a data directory, or None if it is not initialised."""
+    version_file = data / "PG_VERSION"
+    return int(version_file.read_text()) if version_file.exists() else None
+
+
+def init_data_directory(binaries: PostgresBinaries, config: PostgresConfig, *, sync: bool = True) -> None:
+    """Create a PostgreSQL data directory with initdb. An interrupted run leaves no partial one in its place.
+
+    Raises:
+        HostEnvironmentError: If the directory is inaccessible or initdb fails.
+    """
+    check_reachable(config.data, config.user)
+    # initdb writes PG_VERSION first and can still fail later, so it runs in a staging directory.
+    staging = config.data.with_name(config.data.name + ".making")
+    shutil.rmtree(staging, ignore_errors=True)
+    staging.mkdir(mode=0o700)
+    password_file = config.data.with_name(config.data.name + ".password")
+    try:
+        password_file.touch(mode=0o600)
+        password_file.write_text(config.password)
+        for path in (staging, password_file):
+            chown(path, config.user)
+        _initdb(binaries, config, staging, password_file, sync=sync)
+        staging.rename(config.data)
+    finally:
+        password_file.unlink(missing_ok=True)
+        shutil.rmtree(staging, ignore_errors=True)
+
+
+def _initdb(binaries: PostgresBinaries, config: PostgresConfig, data: Path, password_file: Path, *, sync: bool) -> None:
+    arguments = [
+        "--auth=scram-sha-256",
+        f"--username={SUPERUSER}",
+        f"--pwfile={password_file}",
+        "--encoding=UTF8",
+        "--locale=C",
+        f"--wal-segsize={WAL_SEGMENT_MB}",
+        *([] if sync else ["--no-sync"]),
+        str(data),
+    ]
+    process = start_child(
+        ChildProcessCommand(
+            argv=[binaries.path("initdb"), *arguments],
+            log=config.log,
+            parent_death_signal=signal.SIGKILL,
+            environ=_environ(),
+            directory=data,
+            user=config.user,
+        )
+    )
+    if process.wait(INITDB_TIMEOUT_SECONDS) != 0:
+        raise HostEnvironmentError(
+            f"initdb could not create {config.data}: {last_error_line(config.log)} (see {config.log})"
+        )
+
+
+def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
+    """Start PostgreSQL without waiting for it. Poll `accepts_connections` to detect readiness."""
+    _fix_stale_pid_file(config.data / PID_FILE)
+    settings = SETTINGS | dict(config.settings) | {"port": str(config.port)}
+    options = [f"--{name}={value}" for name, value in settings.items()]
+    return start_child(
+        ChildProcessCommand(
+            argv=[binaries.path("postgres"), "-D", str(config.data), *options],
+            log=config.log,
+            parent_death_signal=signal.SIGINT,
+            environ=_environ(),
+            directory=config.data,
+            user=config.user,
+        )
+    )
+
+
+def _fix_stale_pid_file(pid_file: Path) -> None:
+    """Repair a stale postmaster.pid whose pid now belongs to an unrelated process, as after a power failure.
+
+    Such a file would prevent PostgreSQL from starting. The pid is replaced with that of the current process, which
+    PostgreSQL ignores because it is its parent. PostgreSQL still checks that the data is not in use.
+    """
+    try:
+        pid, rest = pid_file.read_text().split("\n", 1)
+        program = Path(f"/proc/{int(pid)}/cmdline").read_bytes().partition(b"\0")[0]
+        if b"postgres" not in program:
+            pid_file.write_text(f"{os.getpid()}\n{rest}")
+    except (OSError, ValueError):
+        return  # No pid file, no such process, or no access to /proc.
+
+
+def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
+    """Start PostgreSQL and wait until it accepts connections.
+
+    Raises:
+        HostEnvironmentError: If the server exits or is not ready in time.
+    """
+    process = spawn_postgres(binaries, config)
+    wait_ready(
+        process,
+        lambda: accepts_connections(config.data, process.pid),
+        "PostgreSQL",
+        config.log,
+        timeout_seconds=START_TIMEOUT_SECONDS,
+    )
+    return process
+
+
+def accepts_connections(data: Path, pid: int) -> bool:
+    """Return whether PostgreSQL is ready, based on the status line in its pid file, as pg_ctl does."""
+    try:
+        lines = (data / PID_FILE).read_text().splitlines()
+    except FileNotFoundError:
+        return False
+    return len(lines) >= 8 and lines[0].strip() == str(pid) and lines[7].strip() == "ready"
+
+
+def stop_postgres(process: "subprocess.Popen[bytes]") -> None:
+    """Stop PostgreSQL with a fast shutdown, which rolls back open transactions, and wait for it to exit."""
+    if process.poll() is None:
+        process.send_signal(signal.SIGINT)
+        try:
+            process.wait(STOP_TIMEOUT_SECONDS)
+        except subprocess.TimeoutExpired:
+            # Immediate shutdown. The next start replays the WAL.
+            process.send_signal(signal.SIGQUIT)
+            process.wait()
+
+
+def _environ() -> dict[str, str]:
+    """Return a minimal environment for PostgreSQL, so that an inherited PGDATA or locale cannot affect it."""
+    return {"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"}

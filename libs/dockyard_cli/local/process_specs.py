@@ -1,0 +1,305 @@
+"""Definitions of how the supervisor starts, probes and stops PostgreSQL, Redis, tracing and the services."""
+
+import asyncio
+import contextlib
+import os
+import secrets
+import signal
+import struct
+import sys
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
+from dockyard.topology import HOST, SERVICE_NAMES, ServiceSpec
+from dockyard_cli.local import postgres, redis
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV
+from dockyard_cli.local.os_user import check_reachable, server_user
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.ports import PortReservations
+from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS, Process, SupervisedProcessSpec
+from dockyard_cli.local.state import PersistentPortsAndSecrets
+
+# Next to the services' ports, and also outside the ephemeral port range.
+POSTGRES_PORT = 8110
+REDIS_PORT = 8111
+TRACES_PORT = 8112
+PROBE_TIMEOUT_SECONDS = 2.0
+HTTP_OK = b"HTTP/1.1 200 "
+# A service process uses up to 12 database connections, plus occasional ones for rebuilds and admin actions.
+CONNECTIONS_PER_PROCESS = 14
+# The WAL can reach about twice max_wal_size, or 4 GB, and a slow machine replays 10 MB per second.
+RECOVERY_TIMEOUT_SECONDS = 400.0
+# PostgreSQL responds to an SSLRequest before authentication, so it works as a liveness probe.
+POSTGRES_SSL_REQUEST, POSTGRES_SSL_RESPONSES = struct.pack("!ii", 8, 80877103), (b"S", b"N")
+# The HTTP/2 connection preface with an empty SETTINGS frame (RFC 9113 §3.4), and the offset of the frame type in the
+# response, which must be SETTINGS too.
+HTTP2_PREFACE, HTTP2_FRAME_TYPE_AT = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0)), 3
+# In a rolling restart, the old process keeps serving for the shutdown delay. It then has the drain time to finish its
+# requests in flight.
+SHUTDOWN_DELAY_SECONDS = 4.0
+DRAIN_SECONDS = 6.0
+# Allows extra time for the interpreter to exit on a busy machine.
+SERVICE_STOP_TIMEOUT_SECONDS = DRAIN_SECONDS + 7.0
+TRACES_STOP_TIMEOUT_SECONDS = 3.0
+
+
+def assign_ports_and_passwords(
+    persistent: PersistentPortsAndSecrets, reservations: PortReservations
+) -> PersistentPortsAndSecrets:
+    """Return a copy of the platform's saved settings with passwords and reserved ports for its servers.
+
+    The servers are PostgreSQL, Redis and the trace receiver. Existing values are reused, except for ports that are no
+    longer free.
+    """
+    return replace(
+        persistent,
+        postgres_password=persistent.postgres_password or secrets.token_urlsafe(24),
+        postgres_port=reservations.reserve_or_pick(persistent.postgres_port or POSTGRES_PORT + persistent.port_offset),
+        redis_password=persistent.redis_password or secrets.token_urlsafe(24),
+        redis_namespace=persistent.redis_namespace or redis.new_namespace(),
+        redis_port=reservations.reserve_or_pick(persistent.redis_port or REDIS_PORT + persistent.port_offset),
+        traces_port=reservations.reserve_or_pick(persistent.traces_port or TRACES_PORT + persistent.port_offset),
+    )
+
+
+def postgres_config(
+    home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets, processes: int
+) -> postgres.PostgresConfig:
+    """Build the local PostgreSQL configuration, with enough connections for `processes` service processes."""
+    connections = max(int(postgres.SETTINGS["max_connections"]), processes * CONNECTIONS_PER_PROCESS)
+    return postgres.PostgresConfig(
+        data=home.postgres,
+        log=home.log("postgres"),
+        port=persistent.postgres_port,
+        password=persistent.postgres_password,
+        user=server_user(),
+        settings=(("max_connections", str(connections)),),
+    )
+
+
+def redis_config(home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets) -> redis.RedisConfig:
+    return redis.RedisConfig(
+        directory=home.path, log=home.log("redis"), port=persistent.redis_port, password=persistent.redis_password
+    )
+
+
+def postgres_spec(
+    home: PlatformHomeDirectory, config: postgres.PostgresConfig, report: Callable[[str], None]
+) -> SupervisedProcessSpec:
+    """Return the supervisor's instructions for starting, probing and stopping PostgreSQL.
+
+    Initialises the PostgreSQL data directory first if it does not exist.
+
+    Raises:
+        HostEnvironmentError: If PostgreSQL is not installed or its data directory cannot be created.
+    """
+    check_reachable(config.data, config.user)
+    data_version = postgres.read_data_version(config.data)
+    binaries = postgres.ensure_accessible(
+        postgres.find_binaries(os.environ.get("PATH", ""), major=data_version), config.user, home.path / "installed"
+    )
+    if data_version is None:
+        report(f"creating a PostgreSQL {binaries.major} data directory")
+        postgres.init_data_directory(binaries, config)
+
+    async def is_ready(process: Process) -> bool:
+        return postgres.accepts_connections(config.data, process.pid)
+
+    async def is_responsive() -> bool:
+        return (await _probe(config.port, POSTGRES_SSL_REQUEST)).startswith(POSTGRES_SSL_RESPONSES)
+
+    return SupervisedProcessSpec(
+        name="postgres",
+        log=config.log,
+        spawn=lambda: postgres.spawn_postgres(binaries, config),
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        sleeps_when_idle=True,
+        # After a crash, PostgreSQL replays its WAL first. Killing it would only restart the replay.
+        ready_timeout_seconds=RECOVERY_TIMEOUT_SECONDS,
+        # Fast shutdown first, then immediate shutdown, which requires a WAL replay at the next start.
+        stop_signals=((signal.SIGINT, postgres.STOP_TIMEOUT_SECONDS), (signal.SIGQUIT, 5.0)),
+    )
+
+
+def redis_spec(config: redis.RedisConfig) -> SupervisedProcessSpec:
+    """Return the supervisor's instructions for starting, probing and stopping Redis.
+
+    Raises:
+        HostEnvironmentError: If Redis is not installed.
+    """
+    program = redis.find_redis(os.environ.get("PATH", ""))
+
+    async def is_responsive() -> bool:
+        return (await _probe(config.port, f"AUTH {config.password}\r\n".encode())).startswith(b"+OK")
+
+    async def is_ready(_: Process) -> bool:
+        return await is_responsive()
+
+    return SupervisedProcessSpec(
+        name="redis",
+        log=config.log,
+        spawn=lambda: redis.spawn_redis(program, config),
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        stop_signals=((signal.SIGTERM, redis.STOP_TIMEOUT_SECONDS),),
+    )
+
+
+def traces_endpoint(persistent: PersistentPortsAndSecrets) -> str:
+    """Return the URL of the local OTLP receiver, to which the services export their spans."""
+    return f"http://{HOST}:{persistent.traces_port}"
+
+
+def traces_spec(home: PlatformHomeDirectory, port: int) -> SupervisedProcessSpec:
+    """Return the supervisor's instructions for starting, probing and stopping the local OTLP trace receiver."""
+
+    def spawn() -> Process:
+        return start_child(
+            ChildProcessCommand(
+                argv=[sys.executable, "-P", "-m", "dockyard_cli.traces.otlp_receiver", str(home.path), str(port)],
+                log=home.log("traces"),
+                parent_death_signal=signal.SIGKILL,
+                environ=inherited_environ(os.environ),
+                directory=home.path,
+            )
+        )
+
+    async def is_responsive() -> bool:
+        response = await _probe(port, HTTP2_PREFACE)
+        return response[HTTP2_FRAME_TYPE_AT : HTTP2_FRAME_TYPE_AT + 1] == HTTP2_PREFACE[-6:-5]
+
+    async def is_ready(_: Process) -> bool:
+        return await is_responsive()
+
+    return SupervisedProcessSpec(
+        name="traces",
+        log=home.log("traces"),
+        spawn=spawn,
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        stop_signals=((signal.SIGTERM, TRACES_STOP_TIMEOUT_SECONDS),),
+        ready_poll_seconds=0.05,
+    )
+
+
+def service_spec(
+    name: str,
+    service: ServiceSpec,
+    home: PlatformHomeDirectory,
+    environ: Callable[[], Mapping[str, str]],
+    processes: int = 1,
+    disabled_safeguards: str = "",
+) -> SupervisedProcessSpec:
+    """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
+
+    `environ` is called at every start to get the environment variables. `processes` is the number of service processes
+    that start concurrently, and scales the readiness timeout because they share the CPU. `disabled_safeguards` names
+    the safeguards to switch off; see `dockyard_cli.run_without_safeguards`.
+    """
+    module = (
+        ["dockyard_cli.run_without_safeguards", service.name, disabled_safeguards]
+        if disabled_safeguards
+        else ["dockyard", service.name]
+    )
+    rolling_environ = {
+        f"{service.env_prefix}REUSE_PORT": "true",
+        f"{service.env_prefix}SHUTDOWN_DELAY_SECONDS": str(SHUTDOWN_DELAY_SECONDS),
+        f"{service.env_prefix}DRAIN_SECONDS": str(DRAIN_SECONDS),
+    }
+
+    def spawn() -> Process:
+        return start_child(
+            ChildProcessCommand(
+                # -P prevents accidental imports from the working directory.
+                argv=[sys.executable, "-P", "-m", *module],
+                log=home.log(name),
+                parent_death_signal=signal.SIGKILL,
+                environ=rolling_environ | inherited_environ(os.environ) | dict(environ()),
+                directory=home.path,
+            )
+        )
+
+    async def is_ready(process: Process) -> bool:
+        # Check the pid, because the old process listens on the same port during a rolling restart.
+        response = await _probe(service.http_port, _http_get_bytes("/readyz"), read_all=True)
+        return response.startswith(HTTP_OK) and b'"pid":%d,' % process.pid in response
+
+    async def is_responsive() -> bool:
+        return (await _probe(service.http_port, _http_get_bytes("/healthz"))).startswith(HTTP_OK)
+
+    return SupervisedProcessSpec(
+        name=name,
+        log=home.log(name),
+        spawn=spawn,
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        stop_signals=((signal.SIGINT, SERVICE_STOP_TIMEOUT_SECONDS),),
+        drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
+        ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / len(SERVICE_NAMES)),
+        # The services spend seconds on imports. Polling more often would only compete with them for CPU.
+        ready_poll_seconds=0.05,
+    )
+
+
+def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment for a child process, without the server admin URLs and OTEL_SERVICE_NAME.
+
+    The loopback addresses are added to `no_proxy`.
+    """
+    hidden = (POSTGRES_URL_ENV, REDIS_URL_ENV, "OTEL_SERVICE_NAME")
+    visible = {name: value for name, value in environ.items() if name not in hidden}
+    # The trace exporter must reach the local receiver directly.
+    return visible | {"no_proxy": no_proxy_with_loopback(environ)}
+
+
+def _http_get_bytes(path: str) -> bytes:
+    """Build a raw HTTP GET request. Probes run often, so they avoid the overhead of an HTTP client."""
+    return f"GET {path} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n".encode()
+
+
+async def _probe(port: int, request: bytes, *, read_all: bool = False) -> bytes:
+    """Send bytes to a local TCP port and return up to 64 bytes of the response, or all with `read_all`.
+
+    The result is empty if the connection fails or times out.
+    """
+    try:
+        async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
+            reader, writer = await asyncio.open_connection(HOST, port)
+            try:
+                writer.write(request)
+                return await (reader.read() if read_all else reader.read(64))
+            finally:
+                writer.close()
+                with contextlib.suppress(OSError):
+                    await writer.wait_closed()
+    except (OSError, TimeoutError):
+        return b""
+
+
+def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReservations) -> None:
+    """Reserve every TCP port that `services` listen on, or raise `HostEnvironmentError` if any is in use."""
+    taken = [
+        f"{port} ({use})"
+        for service in services.values()
+        for port, use in service.ports.items()
+        if not reservations.try_reserve(port)
+    ]
+    if taken:
+        plural = len(taken) > 1
+        raise HostEnvironmentError(
+            f"port{'s' if plural else ''} {', '.join(taken)} on {HOST} {'are' if plural else 'is'} in use: "
+            f"free {'them' if plural else 'it'}, or move all ports with `dockyard up --port-offset N`"
+        )
+
+
+def check_secrets(home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets) -> None:
+    """Raise `HostEnvironmentError` if PostgreSQL data exists but the state file has no password for it."""
+    if not persistent.postgres_password and postgres.read_data_version(home.postgres) is not None:
+        raise HostEnvironmentError(
+            f"{home.postgres} contains data, but its passwords in {home.state} are missing: "
+            f"restore that file, or choose another directory with --home"
+        )

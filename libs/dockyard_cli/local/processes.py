@@ -1,0 +1,102 @@
+"""Functions to signal other processes, wait for them, and measure their CPU and memory usage.
+
+A process is identified by pid and start time, because pids are reused. See `dockyard.runtime.process_liveness`.
+"""
+
+import os
+import signal
+import sys
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.process_liveness import ProcessIdentity, is_alive, read_proc_stat
+from dockyard_cli.local.polling import wait_until
+
+# Fields of /proc/PID/stat after the command name (proc(5)).
+_PPID, _UTIME, _STIME = 1, 11, 12
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessTreeUsage:
+    """CPU time and resident memory of a process and its descendants. Shared memory is counted once."""
+
+    cpu_seconds: float
+    rss_bytes: int
+
+
+def send_signal(process: ProcessIdentity, signum: int) -> bool:
+    """Send a signal to a process, guarding against pid reuse. Return False if the process has exited."""
+    with _open_pidfd(process.pid) as pidfd:
+        if not is_alive(process):
+            return False
+        try:
+            if pidfd is None:
+                os.kill(process.pid, signum)
+            else:
+                signal.pidfd_send_signal(pidfd, signum)
+        except ProcessLookupError:
+            return False
+    return True
+
+
+@contextmanager
+def _open_pidfd(pid: int) -> Iterator[int | None]:
+    """Open a pidfd, which refers to the process even if its pid is reused. Yields None where that is not possible."""
+    # Some Linux builds of Python, such as conda's, lack these functions.
+    if not (hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal")):
+        yield None
+        return
+    try:
+        pidfd = os.pidfd_open(pid)
+    except OSError:  # The process has exited, the kernel is older than 5.3, or a seccomp filter forbids the call.
+        yield None
+        return
+    try:
+        yield pidfd
+    finally:
+        os.close(pidfd)
+
+
+def wait_for_exit(
+    processes: Collection[ProcessIdentity], clock: Clock, timeout_seconds: float
+) -> list[ProcessIdentity]:
+    """Wait for processes to exit, and return those that are still alive after the timeout."""
+    wait_until(lambda: not any(map(is_alive, processes)), clock, timeout_seconds)
+    return [process for process in processes if is_alive(process)]
+
+
+def voluntary_context_switches(pid: int) -> int:
+    """Return a process's number of voluntary context switches, or 0 if /proc is unavailable.
+
+    The number stops growing while the process is suspended or stuck in a busy loop.
+    """
+    try:
+        status = Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return 0
+    return int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0])
+
+
+def resource_usage(root: ProcessIdentity) -> ProcessTreeUsage | None:
+    """Return the CPU and memory usage of a process tree, or None if it has exited or this is not Linux."""
+    if sys.platform != "linux" or not is_alive(root):
+        return None
+    pids = (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit())
+    stats = {pid: fields for pid in pids if (fields := read_proc_stat(pid))}
+    tree = [root.pid]
+    for pid in tree:
+        tree.extend(child for child, fields in stats.items() if int(fields[_PPID]) == pid)
+    ticks = sum(int(fields[_UTIME]) + int(fields[_STIME]) for pid in tree if (fields := stats.get(pid)))
+    pages = sum(_resident_pages(pid, with_shared=pid == root.pid) for pid in tree)
+    return ProcessTreeUsage(ticks / os.sysconf("SC_CLK_TCK"), pages * os.sysconf("SC_PAGE_SIZE"))
+
+
+def _resident_pages(pid: int, *, with_shared: bool) -> int:
+    try:
+        _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_text().split()
+    except (FileNotFoundError, ProcessLookupError):
+        return 0
+    return int(resident) - (0 if with_shared else int(shared))

@@ -1,0 +1,124 @@
+"""Management of a local Redis server, which runs with a password, a memory limit and no persistence."""
+
+import os
+import re
+import secrets
+import signal
+import socket
+import subprocess
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from dockyard.topology import HOST
+from dockyard_cli.local.child_process import ChildProcessCommand, start_child
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.polling import wait_ready
+from dockyard_cli.local.server_executables import find_executables, read_version
+
+# The first version with XAUTOCLAIM.
+VERSION_MIN = (6, 2)
+START_TIMEOUT_SECONDS = 10.0
+STOP_TIMEOUT_SECONDS = 5.0
+PROBE_TIMEOUT_SECONDS = 1.0
+_VERSION = re.compile(r"v=(\d+)\.(\d+)")
+
+
+@dataclass(frozen=True, slots=True)
+class RedisConfig:
+    """Configuration of a local Redis server. Redis rejects writes once it uses `memory_mib_max`."""
+
+    directory: Path
+    log: Path
+    port: int
+    password: str = field(repr=False)
+    memory_mib_max: int = 256
+
+    @property
+    def url(self) -> str:
+        return f"redis://:{self.password}@{HOST}:{self.port}/0"
+
+
+def new_namespace() -> str:
+    """Return a random prefix for the Redis keys of a new installation."""
+    return f"dockyard-{secrets.token_hex(4)}"
+
+
+def find_redis(search_path: str) -> Path:
+    """Return the first supported redis-server on `search_path` or in the virtual environment.
+
+    Raises:
+        HostEnvironmentError: If there is none.
+    """
+    for program in find_executables("redis-server", search_path):
+        version = _VERSION.search(read_version(program))
+        if version and (int(version[1]), int(version[2])) >= VERSION_MIN:
+            return program
+    raise HostEnvironmentError(
+        "Redis 6.2 or newer is required, but none was found: install it, run `make install`, or set DOCKYARD_REDIS_URL"
+    )
+
+
+def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
+    """Start Redis without waiting for it. Poll `is_responsive` to detect readiness."""
+    return start_child(
+        ChildProcessCommand(
+            # Pass the configuration on standard input, because every user can read a process's arguments.
+            argv=[str(program), "-"],
+            log=config.log,
+            parent_death_signal=signal.SIGKILL,
+            environ={"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"},
+            directory=config.directory,
+            stdin=_render_config(config),
+        )
+    )
+
+
+def start_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
+    """Start Redis and wait until it responds.
+
+    Raises:
+        HostEnvironmentError: If the server exits or is not ready in time.
+    """
+    process = spawn_redis(program, config)
+    wait_ready(process, lambda: is_responsive(config), "Redis", config.log, timeout_seconds=START_TIMEOUT_SECONDS)
+    return process
+
+
+def _render_config(config: RedisConfig) -> str:
+    return "\n".join(
+        (
+            f"bind {HOST}",
+            f"port {config.port}",
+            f"requirepass {config.password}",
+            'save ""',
+            "appendonly no",
+            f"maxmemory {config.memory_mib_max}mb",
+            # When memory is full, reject writes instead of silently evicting messages.
+            "maxmemory-policy noeviction",
+            # Wake up twice per second when idle, not ten times. Blocking reads time out correspondingly later.
+            "hz 2",
+            "daemonize no",
+            "",
+        )
+    )
+
+
+def is_responsive(config: RedisConfig) -> bool:
+    """Return whether Redis accepts the configured password, which rules out another server on its port."""
+    try:
+        with socket.create_connection((HOST, config.port), PROBE_TIMEOUT_SECONDS) as connection:
+            connection.sendall(f"AUTH {config.password}\r\n".encode())
+            return connection.recv(3) == b"+OK"
+    except OSError:
+        return False
+
+
+def stop_redis(process: "subprocess.Popen[bytes]") -> None:
+    """Stop Redis and wait for it to exit. Kill it if it does not exit in time."""
+    if process.poll() is None:
+        process.terminate()
+        try:
+            process.wait(STOP_TIMEOUT_SECONDS)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()

@@ -1,0 +1,140 @@
+"""State file of a local instance: its passwords, ports and running processes.
+
+Only the owner can read the file. It is replaced atomically, so readers never see a partial write.
+"""
+
+import os
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import msgspec
+
+from dockyard.runtime.process_liveness import ProcessIdentity
+from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+
+FORMAT_VERSION = 1
+
+
+@dataclass(frozen=True, slots=True)
+class PersistentPortsAndSecrets:
+    """Ports and secrets that a local instance keeps across restarts. A port of 0 is not assigned yet."""
+
+    port_offset: int = 0
+    postgres_port: int = 0
+    postgres_password: str = field(default="", repr=False)
+    redis_port: int = 0
+    redis_password: str = field(default="", repr=False)
+    redis_namespace: str = ""
+    traces_port: int = 0
+    # Ports of each additional replica: HTTP, admin HTTP, gRPC and admin gRPC.
+    replica_ports: dict[str, list[int]] = field(default_factory=dict)
+    # Passwords of the database roles, by service.
+    role_passwords: dict[str, str] = field(default_factory=dict, repr=False)
+    # The key pair for encrypting card tokens, by setting name.
+    card_keys: dict[str, str] = field(default_factory=dict, repr=False)
+
+    def at_offset(self, offset: int) -> "PersistentPortsAndSecrets":
+        """Return the platform's saved ports and secrets, adjusted to the offset that is added to all its ports.
+
+        If the offset has changed, the ports of PostgreSQL, Redis and the trace receiver are reset to unassigned.
+        """
+        if offset == self.port_offset:
+            return self
+        return replace(self, port_offset=offset, postgres_port=0, redis_port=0, traces_port=0)
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedProcessState:
+    """State of one supervised process, as recorded in the state file.
+
+    Attributes:
+        phase: "starting", "ready", "unresponsive", "restarting" or "stopped".
+        since_unix_ms: Start time of the current process.
+        serial: Sequence number of the last applied control request. See `dockyard_cli.local.control_requests`.
+    """
+
+    phase: str
+    process: ProcessIdentity | None = None
+    since_unix_ms: int = 0
+    restarts: int = 0
+    last_exit: str = ""
+    serial: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedPlatformState:
+    """Contents of a local instance's state file: phase, connection URLs, secrets and processes."""
+
+    format: int = FORMAT_VERSION
+    persistent: PersistentPortsAndSecrets = field(default_factory=PersistentPortsAndSecrets)
+    # "down", "starting", "up" or "stopping".
+    phase: str = "down"
+    supervisor: ProcessIdentity | None = None
+    redis_url: str = field(default="", repr=False)
+    postgres_url: str = field(default="", repr=False)
+    database_urls: dict[str, str] = field(default_factory=dict, repr=False)
+    otlp_endpoint: str = ""
+    # The managed servers and service processes, by name.
+    running: dict[str, RecordedProcessState] = field(default_factory=dict)
+
+    def with_process(self, name: str, process: RecordedProcessState) -> "RecordedPlatformState":
+        return replace(self, running=self.running | {name: process})
+
+    def stopped(self) -> "RecordedPlatformState":
+        """Return a copy of the local platform's recorded state that marks it as "down", with no processes."""
+        return replace(self, phase="down", supervisor=None, running={})
+
+
+def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
+    """Read the local platform's state file (ports, secrets and processes), or return defaults if it is missing.
+
+    Raises:
+        HostEnvironmentError: If the file is unreadable or corrupt.
+    """
+    try:
+        return msgspec.json.decode(home.state.read_bytes(), type=RecordedPlatformState)
+    except FileNotFoundError:
+        return RecordedPlatformState()
+    except PermissionError:
+        raise HostEnvironmentError(
+            f"no permission to read {home.state}: run as its owner, or choose another directory with --home"
+        ) from None
+    except NotADirectoryError:
+        raise HostEnvironmentError(f"{home.path} is not a directory: choose another path with --home") from None
+    except OSError as error:
+        raise HostEnvironmentError(
+            f"data directory {home.path} cannot be read ({error.strerror}): choose another with --home"
+        ) from None
+    except msgspec.MsgspecError as error:
+        raise HostEnvironmentError(
+            f"{home.state} is corrupt ({error}) and contains the database passwords: "
+            f"restore it, or choose another directory with --home"
+        ) from None
+
+
+def save(home: PlatformHomeDirectory, state: RecordedPlatformState) -> None:
+    """Write the local platform's state file atomically, with fsync because it holds the database passwords.
+
+    Raises:
+        HostEnvironmentError: If the write fails. The previous file stays intact.
+    """
+    write_private(home.state, msgspec.json.encode(state))
+
+
+def write_private(path: Path, content: bytes) -> None:
+    """Replace a file atomically with one that only its owner can read.
+
+    Raises:
+        HostEnvironmentError: If the write fails. No partial file is left behind.
+    """
+    temp_path = path.with_name(path.name + ".new")
+    with translate_write_errors(path):
+        try:
+            with os.fdopen(os.open(temp_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+                file.write(content)
+                file.flush()
+                os.fsync(file.fileno())
+            temp_path.replace(path)
+        finally:
+            temp_path.unlink(missing_ok=True)

@@ -1,0 +1,213 @@
+"""Status report for `dockyard status`: processes, their health, and advice on any problems."""
+
+import shutil
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.lag_registry import STALL_THRESHOLD_SECONDS
+from dockyard.runtime.process_liveness import ProcessIdentity, is_alive, is_stopped
+from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.local.health_metrics import ReplicaLeaseMetrics, ServiceHealthMetrics, fetch_health
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.processes import resource_usage
+from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
+from dockyard_cli.remote_deployment import RemoteDeployment
+
+# With less free space, the disk is reported as full.
+FREE_BYTES_MIN = 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessStatusReport:
+    """Status of one service or server process, as shown by `dockyard status`.
+
+    Attributes:
+        cpu_seconds: CPU time used so far, or None if unknown.
+        rss_bytes: Resident memory, or None if unknown.
+        lag_seconds: Lag by component.
+        parked: Number of items that wait for an operator, by component.
+        breakers: Circuit breaker state, "open" or "closed", by peer.
+        lease: The saga lease, if the process holds one.
+    """
+
+    name: str
+    phase: str
+    pid: int | None
+    ports: tuple[int, ...]
+    uptime_seconds: float
+    restarts: int
+    last_exit: str
+    cpu_seconds: float | None
+    rss_bytes: int | None
+    lag_seconds: Mapping[str, float]
+    parked: Mapping[str, int]
+    breakers: Mapping[str, str]
+    lease: ReplicaLeaseMetrics | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PlatformStatusReport:
+    """Status of a local instance or a deployment, as shown by `dockyard status`.
+
+    Attributes:
+        servers: "managed" or "external", for PostgreSQL and for Redis.
+        problems: Human-readable descriptions of the detected problems.
+    """
+
+    home: str
+    phase: str
+    port_offset: int
+    supervisor_pid: int | None
+    servers: Mapping[str, str]
+    processes: tuple[ProcessStatusReport, ...]
+    problems: tuple[str, ...]
+
+
+def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatusReport:
+    """Return the status of a local instance, based on its state file and its services' metrics.
+
+    The phase is "crashed" if the supervisor died without shutting down.
+    """
+    state = platform.state
+    alive = platform.is_up()
+    phase = state.phase if alive or state.phase == "down" else "crashed"
+    ports = _ports_by_process(platform, state)
+    health = _fetch_all_health(
+        {
+            name: with_admin_scheme(item.admin_url)
+            for name, item in platform.processes.items()
+            if _can_respond(state.running.get(name))
+        }
+    )
+    processes = tuple(
+        _process_status(name, recorded, ports[name], health.get(name, ServiceHealthMetrics()), clock)
+        for name, recorded in sorted(state.running.items())
+    )
+    servers = {name: "managed" if name in state.running else "external" for name in ("postgres", "redis")}
+    return PlatformStatusReport(
+        home=str(platform.home.path),
+        phase=phase,
+        port_offset=state.persistent.port_offset,
+        supervisor_pid=state.supervisor.pid if state.supervisor and alive else None,
+        servers=servers if state.running else {},
+        processes=processes,
+        problems=(
+            *_platform_problems(platform, phase),
+            *(problem for item in processes if alive for problem in _process_problems(item)),
+        ),
+    )
+
+
+def get_deployment_status(path: Path, deployment: RemoteDeployment) -> PlatformStatusReport:
+    """Return the status of an externally managed deployment, based on its services' metrics."""
+    health = _fetch_all_health({name: deployment.admin_urls[name] for name in deployment.services})
+    processes = tuple(
+        ProcessStatusReport(
+            name=name,
+            phase="unreachable" if report is None else "ready",
+            pid=None,
+            ports=tuple(filter(None, (deployment.services[name].http_port, deployment.services[name].grpc_port))),
+            uptime_seconds=0.0,
+            restarts=0,
+            last_exit="",
+            cpu_seconds=None,
+            rss_bytes=None,
+            lag_seconds=report.lag_seconds if report else {},
+            parked=report.parked if report else {},
+            breakers=report.breakers if report else {},
+        )
+        for name, report in sorted(health.items())
+    )
+    return PlatformStatusReport(
+        home=str(path),
+        phase="up" if all(health.values()) else "partly up" if any(health.values()) else "down",
+        port_offset=0,
+        supervisor_pid=None,
+        servers={},
+        processes=processes,
+        problems=(
+            *(f"{item.name} is not responding" for item in processes if item.phase == "unreachable"),
+            *(problem for item in processes for problem in _lag_problems(item, "see its log")),
+        ),
+    )
+
+
+def _can_respond(recorded: RecordedProcessState | None) -> bool:
+    if recorded is None or recorded.process is None or recorded.phase not in ("ready", "unresponsive"):
+        return False
+    return not is_stopped(recorded.process)
+
+
+def _fetch_all_health(urls: Mapping[str, str]) -> Mapping[str, ServiceHealthMetrics | None]:
+    """Fetch the health of all services concurrently, so that their timeouts do not add up."""
+    if not urls:
+        return {}
+    with ThreadPoolExecutor(len(urls)) as threads:
+        return dict(zip(urls, threads.map(fetch_health, urls.values()), strict=True))
+
+
+def _ports_by_process(platform: LocalPlatform, state: RecordedPlatformState) -> dict[str, tuple[int, ...]]:
+    services = {name: tuple(item.ports) for name, item in platform.processes.items()}
+    persistent = state.persistent
+    servers = {"postgres": persistent.postgres_port, "redis": persistent.redis_port, "traces": persistent.traces_port}
+    return {**services, **{name: (port,) for name, port in servers.items()}}
+
+
+def _process_status(
+    name: str, recorded: RecordedProcessState, ports: tuple[int, ...], health: ServiceHealthMetrics | None, clock: Clock
+) -> ProcessStatusReport:
+    process = recorded.process if recorded.process is not None and is_alive(recorded.process) else None
+    resources = resource_usage(process) if process else None
+    return ProcessStatusReport(
+        name=name,
+        phase=_phase(recorded, process, unreachable=health is None),
+        pid=process.pid if process else None,
+        ports=ports,
+        uptime_seconds=max(0, clock.unix_ms() - recorded.since_unix_ms) / 1000 if process else 0.0,
+        restarts=recorded.restarts,
+        last_exit=recorded.last_exit,
+        cpu_seconds=round(resources.cpu_seconds, 2) if resources else None,
+        rss_bytes=resources.rss_bytes if resources else None,
+        lag_seconds=health.lag_seconds if health else {},
+        parked=health.parked if health else {},
+        breakers=health.breakers if health else {},
+        lease=health.lease if health else None,
+    )
+
+
+def _phase(recorded: RecordedProcessState, process: ProcessIdentity | None, *, unreachable: bool) -> str:
+    """Return a process's status, such as "ready" or "exited", checking the recorded one against the live process."""
+    if recorded.phase not in ("ready", "unresponsive"):
+        return recorded.phase
+    if process is None:
+        return "exited"
+    return "unresponsive" if unreachable or is_stopped(process) else recorded.phase
+
+
+def _platform_problems(platform: LocalPlatform, phase: str) -> Iterator[str]:
+    home = platform.home.path
+    if phase == "crashed":
+        yield "the supervisor crashed and its processes have stopped: run `dockyard up`"
+    if phase != "down" and shutil.disk_usage(home).free < FREE_BYTES_MIN:
+        yield f"the disk of {home} is full: free some space, and the platform will recover automatically"
+
+
+def _process_problems(item: ProcessStatusReport) -> Iterator[str]:
+    hint = f"see `dockyard logs {item.name}`"
+    if item.phase == "unresponsive":
+        yield (
+            f"{item.name} is not responding: {hint}; it will be restarted after the liveness timeout "
+            f"(`dockyard up --liveness-timeout`), or restart it now with `kill -9 {item.pid}`"
+        )
+    elif item.phase in ("exited", "restarting"):
+        yield f"{item.name} exited{f' ({item.last_exit})' if item.last_exit else ''} and is restarting: {hint}"
+    yield from _lag_problems(item, hint)
+
+
+def _lag_problems(item: ProcessStatusReport, hint: str) -> Iterator[str]:
+    for component, seconds in item.lag_seconds.items():
+        if seconds >= STALL_THRESHOLD_SECONDS:
+            yield f"{item.name}: {component} lag is {seconds:.0f} s: {hint}"

@@ -1,0 +1,368 @@
+"""Process supervisor that starts, monitors and stops all processes of a local instance.
+
+At startup it terminates orphaned processes, reserves ports, starts the servers, creates and migrates the databases, and
+starts the services. At shutdown it stops the order service, then the other services, then the servers.
+
+The supervisor runs inside `dockyard up`, or in the background (see `dockyard_cli.local.detached_supervisor`). If it is
+killed, Linux terminates its children (see `dockyard_cli.local.child_process`). After startup it survives process
+crashes and disk errors: it keeps its state in memory and retries saving it. See ADR 13.
+"""
+
+import asyncio
+import os
+import signal
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+
+from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.process_liveness import identify_process
+from dockyard.telemetry.logs import get_logger
+from dockyard.topology import COORDINATOR, PARTICIPANTS
+from dockyard_cli.local import control_requests, logfiles, orphans, state
+from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.migrate import migrate_all
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.ports import PortReservations
+from dockyard_cli.local.preflight import check_redis, with_secrets
+from dockyard_cli.local.process_monitor import ChildExitWatcher, RestartingProcessMonitor, SupervisedProcessSpec
+from dockyard_cli.local.process_specs import (
+    assign_ports_and_passwords,
+    check_secrets,
+    postgres_config,
+    postgres_spec,
+    redis_config,
+    redis_spec,
+    reserve_ports,
+    service_spec,
+    traces_endpoint,
+    traces_spec,
+)
+from dockyard_cli.local.service_config import (
+    assign_replica_ports,
+    check_no_overrides,
+    process_names,
+    service_environ,
+    service_name,
+    services_at_offset,
+    with_replicas,
+)
+from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
+
+LOG_ROTATION_INTERVAL_SECONDS = 10.0
+# Interval between attempts to write the state file after a failure.
+SAVE_RETRY_INTERVAL_SECONDS = 1.0
+# The order service stops first, because it needs the other services to finish its orders in flight.
+STOP_STAGES = ((COORDINATOR,), PARTICIPANTS, ("psp",), ("redis", "traces"), ("postgres",))
+SERVERS = frozenset({"redis", "postgres", "traces"})
+
+log = get_logger(__name__)
+
+ProgressCallback = Callable[[str], None]
+
+
+class AlreadyRunningError(Exception):
+    """Exception raised when another supervisor is already running in the same data directory."""
+
+
+class Supervisor:
+    """Process supervisor that starts the local platform's servers and services, restarts them, and stops them.
+
+    `report` receives short progress messages for the user.
+    """
+
+    def __init__(
+        self, home: PlatformHomeDirectory, options: PlatformOptions, clock: Clock, report: ProgressCallback
+    ) -> None:
+        self._home = home
+        self._options = options
+        self._clock = clock
+        self._on_progress = report
+        self._watcher = ChildExitWatcher()
+        self._reservations = PortReservations()
+        self._request_pending = asyncio.Event()
+        self._monitors: dict[str, RestartingProcessMonitor] = {}
+        self._names = process_names(options.services, options.replicas)
+        self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
+        self._environ_once = {name: dict(options.environ_once.get(name, {})) for name in self._names}
+        self._state = RecordedPlatformState()
+        self._is_saved = True
+        self._main: asyncio.Task[None] | None = None
+        self._stopping = False
+
+    async def run(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
+        """Start the local platform, call `on_ready`, and supervise its processes until `stop()` is called.
+
+        Raises:
+            AlreadyRunningError: If another supervisor has locked the data directory.
+            HostEnvironmentError: If the startup fails.
+        """
+        self._home.create()
+        with self._home.try_lock() as locked, self._signal_handlers():
+            if not locked:
+                raise AlreadyRunningError
+            self._state = state.load(self._home)
+            orphans.terminate(self._state, self._clock)
+            try:
+                await self._run_until_stopped(on_ready)
+            finally:
+                await self._stop_all()
+                self._reservations.release()
+                control_requests.clear(self._home)
+                self._update_state(self._state.stopped())
+                log.info("platform is down")
+
+    def stop(self) -> None:
+        """Begin a graceful shutdown of the local platform. A second call kills the services immediately."""
+        if self._stopping:
+            for name in self._monitors.keys() - SERVERS:
+                self._monitors[name].kill()
+            return
+        self._stopping = True
+        if self._main is not None:
+            self._main.cancel()
+
+    async def _run_until_stopped(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
+        """Start and monitor the platform's processes until `stop` is called. The caller then has to stop them."""
+        self._main = asyncio.current_task()
+        assert self._main is not None
+        try:
+            async with asyncio.TaskGroup() as group:
+                await self._start(group)
+                self._update_state(replace(self._state, phase="up"))
+                log.info("platform is up")
+                on_ready(self._state)
+                # Wait until `stop` cancels this task.
+                await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            if not self._stopping:
+                raise
+            self._main.uncancel()
+        except BaseExceptionGroup as errors:
+            raise _primary_error(errors) from errors
+
+    async def _start(self, group: asyncio.TaskGroup) -> None:
+        offset = self._state.persistent.port_offset if self._options.port_offset is None else self._options.port_offset
+        services = {
+            name: service for name, service in services_at_offset(offset).items() if name in self._options.services
+        }
+        for name in services:
+            check_no_overrides(
+                service_environ(name, services_at_offset(offset), "", "", "", PersistentPortsAndSecrets()), os.environ
+            )
+        reserve_ports(services, self._reservations)
+        persistent = self._state.persistent.at_offset(offset)
+        logfiles.rotate(self._home.logs)
+        self._update_state(
+            replace(
+                self._state,
+                persistent=persistent,
+                phase="starting",
+                supervisor=identify_process(os.getpid()),
+                otlp_endpoint=self._options.otlp_endpoint,
+                running={},
+            )
+        )
+        for loop in (self._rotate_logs, self._handle_requests, self._retry_save):
+            self._start_task(group, loop.__name__, loop)
+        await self._start_servers(group)
+        ports = assign_replica_ports(self._names, persistent.replica_ports, self._reservations.reserve_or_pick)
+        self._update_state(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
+        await self._provision_databases(tuple(services))
+        if not self._options.provision_only:
+            await self._start_services(group)
+
+    async def _start_servers(self, group: asyncio.TaskGroup) -> None:
+        """Start PostgreSQL, Redis and the trace receiver, unless they are external, and wait until they are ready."""
+        options, persistent = self._options, self._state.persistent
+        if not options.postgres_url:
+            check_secrets(self._home, persistent)
+        persistent = self._save_secrets(assign_ports_and_passwords(persistent, self._reservations))
+        monitors: list[RestartingProcessMonitor] = []
+        redis_url, postgres_url = options.redis_url, options.postgres_url
+        if redis_url:
+            await check_redis(redis_url, persistent.redis_namespace)
+        else:
+            redis_url = redis_config(self._home, persistent).url
+            monitors.append(self._start_monitor(group, redis_spec(redis_config(self._home, persistent))))
+            # Yield to the event loop, so that Redis starts while initdb blocks it.
+            await asyncio.sleep(0)
+        if not postgres_url:
+            config = postgres_config(self._home, persistent, len(self._names))
+            postgres_url = config.admin_url
+            monitors.append(self._start_monitor(group, postgres_spec(self._home, config, self._report)))
+        otlp_endpoint = options.otlp_endpoint
+        if options.store_traces:
+            otlp_endpoint = traces_endpoint(persistent)
+            monitors.append(self._start_monitor(group, traces_spec(self._home, persistent.traces_port)))
+        for monitor in monitors:
+            await monitor.wait_first_ready()
+        self._update_state(
+            replace(self._state, redis_url=redis_url, postgres_url=postgres_url, otlp_endpoint=otlp_endpoint)
+        )
+
+    async def _provision_databases(self, names: tuple[str, ...]) -> None:
+        suffix = (
+            f"_{self._state.persistent.port_offset}"
+            if self._options.postgres_url and self._state.persistent.port_offset
+            else ""
+        )
+        persistent = self._save_secrets(with_secrets(self._state.persistent, names))
+        specs = [DatabaseSpec(name, database_name(name, suffix), persistent.role_passwords[name]) for name in names]
+        urls = await provision_databases(self._state.postgres_url, specs)
+        await migrate_all(urls, self._report, None if self._options.postgres_url else self._home.path)
+        self._update_state(replace(self._state, database_urls=urls))
+
+    async def _start_services(self, group: asyncio.TaskGroup) -> None:
+        """Start all service processes concurrently, and wait until they are ready."""
+        persistent = self._state.persistent
+        all_processes = with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
+        managed_environ = {
+            name: service_environ(
+                name,
+                all_processes,
+                self._state.database_urls[service_name(name)],
+                self._state.redis_url,
+                self._state.otlp_endpoint,
+                persistent,
+            )
+            for name in self._names
+        }
+        self._report("starting " + ", ".join(self._names))
+        monitors = [
+            self._start_monitor(
+                group,
+                service_spec(
+                    name,
+                    all_processes[name],
+                    self._home,
+                    partial(self._next_environ, name, managed_environ[name]),
+                    len(self._names),
+                    self._options.disabled_safeguards.get(service_name(name), ""),
+                ),
+            )
+            for name in self._names
+        ]
+        for monitor in monitors:
+            await monitor.wait_first_ready()
+
+    def _next_environ(self, name: str, managed_environ: Mapping[str, str]) -> dict[str, str]:
+        """Return the environment for the next start of a service process, and clear its one-time variables."""
+        environ_once, self._environ_once[name] = self._environ_once[name], {}
+        return {**managed_environ, **self._environ[name], **environ_once}
+
+    def _start_monitor(self, group: asyncio.TaskGroup, spec: SupervisedProcessSpec) -> RestartingProcessMonitor:
+        spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds)
+        monitor = self._monitors[spec.name] = RestartingProcessMonitor(
+            spec, self._watcher, self._clock, self._on_change
+        )
+        self._start_task(group, spec.name, monitor.run)
+        return monitor
+
+    def _start_task(self, group: asyncio.TaskGroup, name: str, loop: BackgroundTask) -> None:
+        """Run a background task and restart it on errors. Only `HostEnvironmentError` fails the task group."""
+        group.create_task(SupervisedTask(name, loop, self._clock, (HostEnvironmentError,)).run())
+
+    def _on_change(self, name: str, process: RecordedProcessState) -> None:
+        self._update_state(self._state.with_process(name, process))
+        if process.phase == "restarting":
+            self._report(f"{name} exited ({process.last_exit}) and is restarting")
+        elif process.phase == "unresponsive":
+            self._report(f"{name} is not responding")
+
+    def _report(self, message: str) -> None:
+        # The terminal may be closed, or the output may be redirected to a full disk.
+        with suppress(OSError):
+            self._on_progress(message)
+
+    def _update_state(self, new_state: RecordedPlatformState) -> None:
+        """Replace the supervisor's record of the platform's state, and write it to the state file.
+
+        A failed write is retried in the background.
+        """
+        self._state = new_state
+        try:
+            state.save(self._home, new_state)
+        except HostEnvironmentError as error:
+            if self._is_saved:
+                log.warning("supervisor could not save its state: %s", error)
+            self._is_saved = False
+        else:
+            self._is_saved = True
+
+    def _save_secrets(self, persistent: PersistentPortsAndSecrets) -> PersistentPortsAndSecrets:
+        """Write new secrets to the state file before they are used, so that a crash cannot lose them.
+
+        Raises:
+            HostEnvironmentError: If the write fails.
+        """
+        self._state = replace(self._state, persistent=persistent)
+        state.save(self._home, self._state)
+        return persistent
+
+    async def _retry_save(self) -> None:
+        while True:
+            await self._clock.sleep(SAVE_RETRY_INTERVAL_SECONDS)
+            if not self._is_saved:
+                self._update_state(self._state)
+
+    async def _rotate_logs(self) -> None:
+        while True:
+            await self._clock.sleep(LOG_ROTATION_INTERVAL_SECONDS)
+            logfiles.rotate(self._home.logs)
+
+    async def _handle_requests(self) -> None:
+        while True:
+            await self._request_pending.wait()
+            self._request_pending.clear()
+            for name, request in control_requests.load(self._home).items():
+                monitor = self._monitors.get(name)
+                if monitor is not None and request.serial > monitor.state.serial:
+                    if request.environ is not None:
+                        self._environ[name] = request.environ
+                    self._environ_once[name] = request.environ_once
+                    if request.rolling:
+                        await monitor.rolling_restart(request.serial)
+                    else:
+                        await monitor.apply_request(request.serial, should_run=request.should_run)
+
+    async def _stop_all(self) -> None:
+        self._stopping = True
+        if self._monitors:
+            self._report("stopping")
+            self._update_state(replace(self._state, phase="stopping"))
+        for stage in STOP_STAGES:
+            await asyncio.gather(
+                *(monitor.stop() for name, monitor in self._monitors.items() if service_name(name) in stage)
+            )
+
+    @contextmanager
+    def _signal_handlers(self) -> Iterator[None]:
+        loop = asyncio.get_running_loop()
+        handlers = {
+            signal.SIGCHLD: self._watcher.on_sigchld,
+            signal.SIGINT: self.stop,
+            signal.SIGTERM: self.stop,
+            # The terminal was closed.
+            signal.SIGHUP: self.stop,
+            signal.SIGUSR1: self._request_pending.set,
+        }
+        for signum, handler in handlers.items():
+            loop.add_signal_handler(signum, handler)
+        try:
+            yield
+        finally:
+            for signum in handlers:
+                loop.remove_signal_handler(signum)
+
+
+def _primary_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
+    """Return the first `HostEnvironmentError` in an exception group, or the group if there is none."""
+    error: BaseException | None = errors.subgroup(HostEnvironmentError)
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error or errors

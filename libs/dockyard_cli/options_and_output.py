@@ -1,0 +1,145 @@
+"""Options, exit codes and output functions (text and JSON) shared by all CLI commands."""
+
+import sys
+from collections.abc import Callable, Mapping
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dockyard_cli.local.platform_home import default_home
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+EXIT_FAILED = 1
+EXIT_USAGE = 2
+EXIT_ENVIRONMENT = 3
+EXIT_PENDING = 4
+
+
+def _parse_home(value: str | Path) -> Path:
+    if not str(value):
+        raise typer.BadParameter("the path must not be empty")
+    return Path(value)
+
+
+HomeOption = Annotated[
+    Path,
+    typer.Option(
+        "--home",
+        "--target",
+        envvar="DOCKYARD_HOME",
+        parser=_parse_home,
+        metavar="<path>",
+        default_factory=default_home,
+        show_default="/var/lib/dockyard as root, else ~/.local/state/dockyard",
+        help="Data directory of a local instance, or the target file of a deployment.",
+    ),
+]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
+PlotOption = Annotated[
+    Path | None, typer.Option(dir_okay=False, help="Save a chart to this PNG file (needs matplotlib).")
+]
+
+
+def load_plotter(module: str) -> Callable[[Any, Path], None]:
+    """Import a plot module and return its `save_chart` function, which plots a result to a file.
+
+    Call this before a long measurement, so that a missing dependency is reported at the start.
+
+    Raises:
+        HostEnvironmentError: If Matplotlib is not installed.
+    """
+    from dockyard_cli.local.errors import HostEnvironmentError
+
+    try:
+        save_chart: Callable[[Any, Path], None] = import_module(module).save_chart
+    except ModuleNotFoundError as error:
+        raise HostEnvironmentError(f"--plot requires {error.name}: run `pip install matplotlib`") from None
+    return save_chart
+
+
+def exit_codes_help(failed: str = "failure", pending: str = "") -> str:
+    """Return the list of exit codes that is shown at the end of a command's help."""
+    codes = {
+        0: "success",
+        EXIT_FAILED: failed,
+        EXIT_USAGE: "invalid arguments or settings",
+        EXIT_ENVIRONMENT: "a problem with the machine, such as a busy port",
+    }
+    if pending:
+        codes[EXIT_PENDING] = pending
+    return f"Exit codes: {'; '.join(f'{code} {meaning}' for code, meaning in codes.items())}."
+
+
+# Wider than any line, so that piped output is never wrapped.
+PIPE_WIDTH = 1_000_000
+
+
+def escape_unprintable(text: str) -> str:
+    r"""Replace control and invisible characters with escapes such as `\x1b`, so data cannot control the terminal."""
+    if text.isprintable():
+        return text
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
+
+
+def escape_unprintable_json(text: str) -> str:
+    r"""Replace unprintable characters in JSON text with `\uXXXX` escapes, which decode to the same value."""
+    return text if text.isprintable() else "".join(char if char.isprintable() else _json_escape(char) for char in text)
+
+
+def _json_escape(char: str) -> str:
+    utf16 = char.encode("utf-16-be", "surrogatepass")
+    return "".join(f"\\u{utf16[offset : offset + 2].hex()}" for offset in range(0, len(utf16), 2))
+
+
+def format_money(amount: Mapping[str, Any]) -> str:
+    """Format a money object from an API response for display, such as `49.99 EUR`."""
+    from shop.money import Money
+
+    return str(Money(amount["minor_units"], amount["currency"]))
+
+
+def format_timestamp(timestamp: str) -> str:
+    """Format an ISO 8601 timestamp as `YYYY-MM-DD HH:MM:SS`."""
+    return timestamp[:19].replace("T", " ")
+
+
+def print_result(value: Any, as_json: bool, render: "Callable[[], RenderableType]") -> None:
+    """Print a command's result: `value` as one line of JSON if `as_json` is set, otherwise the output of `render`."""
+    if as_json:
+        print_line(_to_json(value))
+    else:
+        from rich.console import Console
+
+        from dockyard_cli.tables import PlainTextLine
+
+        console = Console(highlight=False, markup=False, emoji=False)
+        if not console.is_terminal:
+            console.width = PIPE_WIDTH
+        renderable = render()
+        console.print(PlainTextLine(renderable) if isinstance(renderable, str) else renderable, crop=False)
+
+
+def print_line(line: str) -> None:
+    """Write one line to standard output and flush it."""
+    sys.stdout.write(line + "\n")
+    sys.stdout.flush()
+
+
+def print_stderr(message: str) -> None:
+    """Write a message to standard error as one line, with unprintable characters escaped."""
+    sys.stderr.write(escape_unprintable(message.rstrip()) + "\n")
+
+
+def print_json_error(**error: Any) -> None:
+    """Write an error to standard error as one line of JSON, in the form `{"error": {...}}`."""
+    sys.stderr.write(_to_json({"error": error}) + "\n")
+
+
+def _to_json(value: Any) -> str:
+    import msgspec
+
+    return escape_unprintable_json(msgspec.json.encode(value).decode())

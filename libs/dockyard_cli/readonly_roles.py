@@ -1,0 +1,47 @@
+"""Read-only PostgreSQL roles that let the audit query every service's database."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from dockyard.db.migrate import ADVISORY_LOCK
+from dockyard.db.postgres import connect
+from dockyard_cli.local.database_provisioning import admin_connection, upsert_role
+
+# Runs as the database owner while the migration lock is held. Each table therefore either exists already (GRANT) or is
+# created later (default privileges).
+GRANT_READ_SQL = """
+    DO $$ BEGIN EXECUTE format('GRANT CONNECT ON DATABASE %I TO {reader}', current_database()); END $$;
+    GRANT SELECT ON ALL TABLES IN SCHEMA public TO {reader};
+    ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO {reader}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class ReadOnlyDatabaseRole:
+    """The credentials of a read-only role, and the owner's URL for the database that the role may read.
+
+    `name` is interpolated into SQL, so it must be an identifier that needs no quoting.
+    """
+
+    name: str
+    password: str = field(repr=False)
+    owner_url: str = field(repr=False)
+
+
+async def create_readonly_roles(admin_url: str, roles: Sequence[ReadOnlyDatabaseRole], hint: str) -> None:
+    """Create read-only roles, if the admin user is permitted to, and grant each one read access to its database.
+
+    Raises:
+        HostEnvironmentError: If the admin connection fails. The message includes `hint`.
+    """
+    async with admin_connection(admin_url, hint) as connection:
+        for name, password in {role.name: role.password for role in roles}.items():
+            await upsert_role(connection, name, password)
+    for role in roles:
+        owner = await connect(role.owner_url)
+        try:
+            async with owner.transaction():
+                await owner.execute("SELECT pg_advisory_xact_lock($1)", ADVISORY_LOCK)
+                await owner.execute(GRANT_READ_SQL.format(reader=role.name))
+        finally:
+            await owner.close()

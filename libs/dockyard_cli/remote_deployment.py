@@ -1,0 +1,117 @@
+"""Endpoints of a remote deployment, read from the JSON file that is passed as `--target`.
+
+The file lists the address of each service and, for the audit, its database URL:
+
+    {"services": {"order": {"host": "order", "http_port": 8101, "grpc_port": 9101, "admin_url": "http://…"}, …},
+     "database_urls": {"order": "postgresql://…", …}}
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+import msgspec
+
+from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
+from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.platform import ServiceAddress
+
+T = TypeVar("T")
+
+
+class ServiceAddressMap(dict[str, T]):
+    """A dictionary of a deployment's service addresses that raises `HostEnvironmentError` for a missing service."""
+
+    def __missing__(self, service: str) -> T:
+        raise HostEnvironmentError(f"the target file has no address for {service}: add it to `services`")
+
+
+class AdminUrlMap(dict[str, str]):
+    """A dictionary of admin API URLs by service name that raises `HostEnvironmentError` for a missing service."""
+
+    def __missing__(self, service: str) -> str:
+        raise HostEnvironmentError(
+            f"the target file has no admin URL for {service}: add `admin_url` to its entry in `services`"
+        )
+
+
+class PlatformEndpoints(Protocol):
+    """Protocol for a local or remote platform that exposes its addresses and database URLs by service name."""
+
+    @property
+    def urls(self) -> Mapping[str, str]: ...
+    @property
+    def admin_urls(self) -> Mapping[str, str]: ...
+    @property
+    def addresses(self) -> Mapping[str, ServiceAddress]: ...
+    @property
+    def database_urls(self) -> Mapping[str, str]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteDeployment:
+    """The service addresses and database URLs of a deployed platform, loaded from the `--target` JSON file.
+
+    The CLI can call its services but cannot stop its processes.
+    """
+
+    services: dict[str, ServiceAddress]
+    database_urls: dict[str, str] = field(default_factory=dict, repr=False)
+
+    @property
+    def addresses(self) -> Mapping[str, ServiceAddress]:
+        return ServiceAddressMap(self.services)
+
+    @property
+    def urls(self) -> Mapping[str, str]:
+        return ServiceAddressMap(
+            {name: f"http://{address.host}:{address.http_port}" for name, address in self.services.items()}
+        )
+
+    @property
+    def admin_urls(self) -> Mapping[str, str]:
+        return AdminUrlMap(
+            {name: with_admin_scheme(address.admin_url) for name, address in self.services.items() if address.admin_url}
+        )
+
+    @classmethod
+    def from_file(cls, path: Path) -> "RemoteDeployment":
+        """Load a deployment's service addresses and database URLs from a JSON file.
+
+        Raises:
+            HostEnvironmentError: If the file is unreadable or invalid.
+        """
+        try:
+            deployment = msgspec.json.decode(path.read_bytes(), type=cls)
+        except OSError as error:
+            raise HostEnvironmentError(f"{path} cannot be read ({error.strerror}): check --target") from None
+        except msgspec.MsgspecError as error:
+            raise HostEnvironmentError(f"{path} is not a valid target file: {error}") from None
+        for name, address in deployment.services.items():
+            if not is_host_port(f"{address.host}:{address.http_port}"):
+                raise HostEnvironmentError(f"{path} has an invalid address for {name}: check its host and http_port")
+        return deployment
+
+
+def http_addresses(platform: PlatformEndpoints) -> Mapping[str, tuple[str, int]]:
+    """Return the host and HTTP port of each service, by service name."""
+    return ServiceAddressMap({name: (address.host, address.http_port) for name, address in platform.addresses.items()})
+
+
+def audit_database_urls(platform: PlatformEndpoints) -> Mapping[str, str]:
+    """Return each service's database URL for the audit.
+
+    Raises:
+        HostEnvironmentError: If a URL is missing or malformed.
+    """
+    if not platform.database_urls:
+        raise HostEnvironmentError("the target file lists no databases: add `database_urls` to run the audit")
+    for name in SERVICE_NAMES:
+        if name not in platform.database_urls:
+            raise HostEnvironmentError(f"the target file has no database URL for {name}: add it to `database_urls`")
+        if not is_parseable_url(platform.database_urls[name]):
+            raise HostEnvironmentError(f"the URL of {name}'s database {MALFORMED_URL_MESSAGE}")
+    return platform.database_urls

@@ -1,0 +1,129 @@
+"""Entry point that runs a service with safeguards such as its circuit breaker or rate limit disabled.
+
+Usage: `python -m dockyard_cli.run_without_safeguards SERVICE NAME[,NAME]`.
+
+Drills and tests use it to show what goes wrong without a safeguard. It is not part of the services' image.
+"""
+
+import sys
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from importlib import import_module
+from typing import Any
+
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.inbox import Inbox
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
+from dockyard.participant.decision_log import DecisionLog
+from dockyard.participant.postgres_barrier import PostgresBarrier
+from dockyard.participant.safeguard_factories import SafeguardFactories
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.circuit_breaker import CircuitBreaker
+from dockyard.resilience.gcra import RateLimitDecision, RateLimitPolicy
+from dockyard.resilience.retry_budget import RetryBudget
+from dockyard.service import serve
+
+
+class NullBarrier(PostgresBarrier):
+    """A disabled idempotency check (barrier) that treats every saga command as new, so duplicates run again."""
+
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
+        return [FirstAttemptVerdict() for _ in requests]
+
+
+class NullInbox(Inbox):
+    """A disabled message deduplicator (inbox) that treats every message as new, so duplicates are applied again."""
+
+    async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
+        return dict.fromkeys(streams, 0)
+
+    async def has_offsets(self, expected: Mapping[str, int]) -> bool:
+        return True
+
+    async def claim(
+        self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int], lock_timeout_ms: int
+    ) -> None:
+        await self.advance_offsets({delivery.stream: delivery.number for delivery in deliveries})
+
+    async def skip(self, stream: str, after: int, upto: int) -> bool:
+        return True
+
+
+class NullBreaker(CircuitBreaker):
+    """A circuit breaker that never opens."""
+
+    async def call(self, work: Callable[[], Awaitable[Any]], key: Hashable = None) -> Any:
+        return await work()
+
+
+class UnlimitedRetryBudget(RetryBudget):
+    """A retry budget that allows every retry."""
+
+    def try_withdraw(self) -> bool:
+        return True
+
+
+class NullAdmissionController(AdmissionController):
+    """An admission controller that admits every request immediately."""
+
+    def check(self) -> None:
+        pass
+
+    async def acquire(self, key: Hashable) -> None:
+        pass
+
+
+class NullRateLimiter:
+    """A rate limiter that allows every request."""
+
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        return RateLimitDecision(policy, ahead_us=0)
+
+
+async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome]:
+    """Report every distributed transaction in `transaction_ids` as cancelled, without recording that decision.
+
+    This deliberately unsafe replacement for the decision log lets the coordinator confirm a transaction that a
+    participant has cancelled.
+    """
+    return dict.fromkeys(transaction_ids, TransactionOutcome.CANCEL)
+
+
+# For each safeguard's name, the fields of `SafeguardFactories` that disable it.
+NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
+    "barrier": {"barrier": NullBarrier},
+    "inbox": {"inbox": NullInbox},
+    "concurrency-limit": {"admission": NullAdmissionController},
+    "rate-limit": {"rate_limiter": NullRateLimiter()},
+    "decision-log": {"decide": cancel_without_logging},
+    "breaker": {"breaker": NullBreaker},
+    "retry-budget": {"retry_budget": UnlimitedRetryBudget},
+}
+
+
+def safeguards_without(names: str) -> SafeguardFactories:
+    """Return the factories for a service's safeguards, with the named ones replaced by no-op versions.
+
+    Args:
+        names: The safeguards to disable, separated by commas, such as "breaker,retry-budget". See `NULL_OBJECTS`.
+
+    Raises:
+        KeyError: A name is unknown.
+    """
+    return SafeguardFactories(
+        **{field: null for name in names.split(",") for field, null in NULL_OBJECTS[name].items()}
+    )
+
+
+def main(service: str, names: str) -> int:
+    """Run a service with the safeguards in `names`, such as its circuit breaker, disabled. Return its exit code."""
+    process = import_module(f"{service}.main").PROCESS
+    build = partial(process.build, safeguards=safeguards_without(names))
+    print(f"{service} runs without these safeguards: {names}", file=sys.stderr)
+    return serve.main(replace(process, build=build), [])
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,94 @@
+"""Lookup of an order's traces in the span store, and arrangement of each trace as a tree of spans."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from dockyard.telemetry import names
+from dockyard_cli.traces.spans import Span, decode_spans
+from dockyard_cli.traces.store import SpanStore
+
+# Span attributes that identify an order. Only the first is set in every coordination mode. If its span is lost because
+# the process was killed, the other attributes still lead to the trace.
+ORDER_ID_ATTRIBUTES = (names.ORDER_ID, names.SAGA_ID, names.TRANSACTION_ID, names.EVENT_SUBJECT)
+
+
+@dataclass(frozen=True, slots=True)
+class SpanTreeRow:
+    """One row of a trace's span tree: a span and its nesting depth."""
+
+    depth: int
+    span: Span
+
+
+@dataclass(frozen=True, slots=True)
+class TraceTree:
+    """The spans of one trace in depth-first order, with parents before their children.
+
+    `missing_parents` holds the ids of parent spans that were never exported: the external caller's span, and spans that
+    were open when their process was killed.
+    """
+
+    trace_id: str
+    rows: tuple[SpanTreeRow, ...]
+    missing_parents: frozenset[str]
+
+    @property
+    def start_ns(self) -> int:
+        return min(row.span.start_ns for row in self.rows)
+
+    @property
+    def end_ns(self) -> int:
+        return max(row.span.end_ns for row in self.rows)
+
+
+def find_traces(store: SpanStore, order_id: str) -> list[TraceTree]:
+    """Return all traces of an order, oldest first: its placement and any later changes, such as a cancellation."""
+    trace_ids = {
+        span.trace_id
+        for request in store.search(order_id.encode())
+        for span in decode_spans(request)
+        if any(_matches_order(span.attributes.get(name), order_id) for name in ORDER_ID_ATTRIBUTES)
+    }
+    return sorted((load_trace(store, trace_id) for trace_id in trace_ids), key=lambda trace: trace.start_ns)
+
+
+def _matches_order(value: object, order_id: str) -> bool:
+    """Return True if a span attribute is the order id, or the id of its cancellation saga (`ORDER/cancel/N`)."""
+    return str(value).partition("/")[0] == order_id
+
+
+def load_trace(store: SpanStore, trace_id: str) -> TraceTree:
+    """Load the stored spans of a trace and return them as a tree, which is empty if the trace is unknown."""
+    spans = (span for request in store.search(bytes.fromhex(trace_id)) for span in decode_spans(request))
+    return build_tree(trace_id, [span for span in spans if span.trace_id == trace_id])
+
+
+def build_tree(trace_id: str, spans: Sequence[Span]) -> TraceTree:
+    """Arrange a trace's spans as a tree, in depth-first order. A span that was exported twice appears once."""
+    by_id = {span.span_id: span for span in spans}
+    children: Mapping[str, list[Span]] = defaultdict(list)
+    for span in by_id.values():
+        children[span.parent_id].append(span)
+    missing_parents = children.keys() - by_id.keys()
+    roots = sorted((span for parent_id in missing_parents for span in children[parent_id]), key=_by_time)
+    return TraceTree(trace_id, tuple(_walk(roots, children)), frozenset(missing_parents - {""}))
+
+
+def _walk(roots: Sequence[Span], children: Mapping[str, list[Span]]) -> Iterator[SpanTreeRow]:
+    """Yield each span of a tree once, in depth-first order.
+
+    The walk is iterative because received spans are untrusted: their parent links may be cyclic or very deep.
+    """
+    stack, seen = [(0, span) for span in reversed(roots)], set()
+    while stack:
+        depth, span = stack.pop()
+        if span.span_id not in seen:
+            seen.add(span.span_id)
+            yield SpanTreeRow(depth, span)
+            child_spans = sorted(children.get(span.span_id, ()), key=_by_time, reverse=True)
+            stack.extend((depth + 1, child) for child in child_spans)
+
+
+def _by_time(span: Span) -> tuple[int, int]:
+    return span.start_ns, -span.end_ns

@@ -1,0 +1,79 @@
+"""Rendering of a trace as a text waterfall chart, with one line and one timing bar per span."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from rich.console import Console, ConsoleOptions, RenderResult
+from rich.text import Text
+
+from dockyard.telemetry import names
+from dockyard_cli.options_and_output import escape_unprintable
+from dockyard_cli.tables import INDENT, wrap_text
+from dockyard_cli.traces.trace_tree import SpanTreeRow, TraceTree
+
+NS_PER_MS = 1_000_000
+# The attributes that follow a span's name.
+DISPLAY_ATTRIBUTES = (names.HTTP_STATUS, names.COORDINATION, names.ORDER_STATUS, names.SAGA_OUTCOME)
+# Maximum indentation depth.
+DEPTH_MAX = 20
+# Width reserved for a span's name and details. Bars get the rest, and are omitted if that is below the minimum.
+NAME_CELLS = 50
+BAR_CELLS_MIN, BAR_CELLS_MAX = 10, 30
+BAR = "█"
+# Maximum length of a row, so that one very long span from another program cannot fill the screen.
+SPAN_CELLS_MAX = 1_000
+HEADER = f"{'ms':>6} {'took':>8}  "
+
+
+class WaterfallChart:
+    """A Rich renderable that shows each span of a trace with its start time, duration and timing bar.
+
+    The bars are omitted on a narrow terminal. Markup in span names is not interpreted.
+    """
+
+    def __init__(self, trace: TraceTree) -> None:
+        self._trace = trace
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        cells = min(options.max_width - len(HEADER) - NAME_CELLS, BAR_CELLS_MAX)
+        cells = cells if cells >= BAR_CELLS_MIN else 0
+        yield Text(f"{HEADER}{' ' * (cells + 2 if cells else 0)}service and span", "dim")
+        for row in self._trace.rows:
+            line = self._render_row(row, cells)
+            yield from _wrap_row(line, options.max_width) if console.is_terminal else (line,)
+
+    def _render_row(self, row: SpanTreeRow, cells: int) -> Text:
+        span = row.span
+        offset = (span.start_ns - self._trace.start_ns) / NS_PER_MS
+        duration = (span.end_ns - span.start_ns) / NS_PER_MS
+        text = Text(f"{offset:6.0f} {duration:8.1f}  ", no_wrap=True, overflow="ignore")
+        if cells:
+            text.append(f"{self._render_bar(row, cells):<{cells}}  ", "red" if span.failure else "cyan")
+        text.append(" " * min(row.depth, DEPTH_MAX))
+        text.append(escape_unprintable(span.service), "bold")
+        text.append(f" {escape_unprintable(span.name)}")
+        values = (str(span.attributes[name]) for name in DISPLAY_ATTRIBUTES if name in span.attributes)
+        text.append("".join(f" {escape_unprintable(value)}" for value in values), "dim")
+        if span.events:
+            labels = (name if count == 1 else f"{name} ×{count}" for name, count in Counter(span.events).items())
+            text.append(f" [{escape_unprintable(', '.join(labels))}]", "yellow")
+        if span.failure:
+            text.append(f" failed: {escape_unprintable(span.failure)}", "red")
+        text.truncate(SPAN_CELLS_MAX, overflow="ellipsis")
+        return text
+
+    def _render_bar(self, row: SpanTreeRow, cells: int) -> str:
+        total_ns = max(self._trace.end_ns - self._trace.start_ns, 1)
+        start = min((row.span.start_ns - self._trace.start_ns) * cells // total_ns, cells - 1)
+        end = (row.span.end_ns - self._trace.start_ns) * cells // total_ns
+        return " " * start + BAR * max(end - start, 1)
+
+
+def _wrap_row(line: Text, width: int) -> Iterator[Text]:
+    """Wrap one row of a trace's waterfall chart to the terminal width, and indent its continuation lines."""
+    if line.cell_len <= width:
+        yield line
+        return
+    head, *rest = wrap_text(line, width - len(INDENT))
+    yield head
+    yield from (Text(INDENT, no_wrap=True, overflow="ignore").append_text(part) for part in rest)

@@ -1,1 +1,0 @@
-"""The network layer that all services share: HTTP and gRPC servers and clients, mTLS and error mapping."""

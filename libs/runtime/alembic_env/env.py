@@ -1,6 +1,0 @@
-"""The Alembic environment of all services. `libs.runtime.migrate` passes it a connection in an open transaction."""
-
-from alembic import context
-
-context.configure(connection=context.config.attributes["connection"])
-context.run_migrations()

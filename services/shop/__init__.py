@@ -1,0 +1,1 @@
+"""What the shop's services share: contracts, audit rules, sample data, load profile and commands."""

@@ -1,0 +1,82 @@
+"""Accumulation of audit results over the chunks of one scan of all databases."""
+
+from collections import Counter
+from dataclasses import replace
+
+from shop.audit.records import AuditRecords
+from shop.audit.rules import (
+    AGGREGATE_RULES,
+    PER_TRANSACTION_RULES,
+    REPLICATION_RULES,
+    GuaranteeViolation,
+    apply_rules,
+)
+from shop.audit.transaction_index import (
+    IN_FLIGHT_CHOREOGRAPHY_STATUSES,
+    IN_FLIGHT_PAYMENT_STATUSES,
+    StockAndParcelTotals,
+    build_index,
+)
+from shop.audit.warnings import AuditWarning, collect_warnings
+
+
+class FindingsAccumulator:
+    """Collector of audit results, which checks database records in chunks and keeps only violations and totals.
+
+    It also keeps the warnings. `in_flight` counts unfinished work: running checkouts, payments that await the payment
+    provider, and replicated data that still lags. Pending orders of the uncoordinated (naive) mode are not counted,
+    because they never resume.
+    """
+
+    def __init__(self) -> None:
+        self.in_flight = 0
+        self.counts = Counter(_count_records(AuditRecords()))
+        self.warnings: list[AuditWarning] = []
+        self._violations: list[GuaranteeViolation] = []
+        self._totals = StockAndParcelTotals()
+        # The products and carrier capacities to compare the totals with. They are few enough to keep in memory.
+        self._stock_and_capacity = AuditRecords()
+
+    def add(self, chunk: AuditRecords) -> None:
+        index = build_index(chunk)
+        replication_violations = apply_rules(REPLICATION_RULES, chunk, index)
+        self._violations += [*apply_rules(PER_TRANSACTION_RULES, chunk, index), *replication_violations]
+        self._totals.add(index.totals)
+        self._stock_and_capacity = replace(
+            self._stock_and_capacity,
+            products=[*self._stock_and_capacity.products, *chunk.products],
+            capacities=[*self._stock_and_capacity.capacities, *chunk.capacities],
+        )
+        self.in_flight += _count_in_flight(chunk) + len(replication_violations)
+        self.counts.update(_count_records(chunk))
+        self.warnings += collect_warnings(chunk)
+
+    def collect_violations(self) -> list[GuaranteeViolation]:
+        """Return all guarantee violations that the audit scan found, sorted. Call this after the last chunk."""
+        index = replace(build_index(AuditRecords()), totals=self._totals)
+        return sorted([*self._violations, *apply_rules(AGGREGATE_RULES, self._stock_and_capacity, index)])
+
+
+def _count_in_flight(chunk: AuditRecords) -> int:
+    sagas = sum(saga.status == "running" for saga in chunk.sagas)
+    choreographies = sum(record.status in IN_FLIGHT_CHOREOGRAPHY_STATUSES for record in chunk.choreographies)
+    return sagas + choreographies + sum(payment.status in IN_FLIGHT_PAYMENT_STATUSES for payment in chunk.payments)
+
+
+def _count_records(chunk: AuditRecords) -> dict[str, int]:
+    return {
+        "orders": len(chunk.orders),
+        "sagas": len(chunk.sagas),
+        "choreographies": len(chunk.choreographies),
+        "parked_orders": sum(saga.status == "parked" for saga in chunk.sagas)
+        + sum(record.status == "parked" for record in chunk.choreographies),
+        "payments": len(chunk.payments),
+        "charges": len(chunk.charges),
+        "ledger_entries": len(chunk.entries),
+        "deductions": len(chunk.deductions),
+        "products": len(chunk.products),
+        "shipments": len(chunk.shipments),
+        "prepared_transactions": len(chunk.prepared),
+        "dead_letters": sum(record.count for record in chunk.dead_letters),
+        "forced_actions": len(chunk.forced_actions),
+    }

@@ -1,0 +1,241 @@
+"""Audit rules for guarantees G1 to G4: orders finish, and their effects are applied once or compensated.
+
+Money is checked against the payment provider's records, which are independent of the payment service's. Transactions
+that no order started are checked only within their own service. See docs/guarantees.md.
+"""
+
+from collections.abc import Iterator
+
+from shop.audit.records import AuditRecords, OrderRecord
+from shop.audit.transaction_index import (
+    ACTIVE_SHIPMENT_STATUSES,
+    AUTHORISED,
+    FAILED_ORDER_STATUSES,
+    HELD,
+    IN_FLIGHT_CHOREOGRAPHY_STATUSES,
+    NAIVE,
+    ORDER_ID_PREFIX,
+    SUCCESSFUL_ORDER_STATUSES,
+    VOIDED,
+    GuaranteeViolation,
+    TransactionIndex,
+)
+from shop.money import Money
+
+# Both limits leave a wide margin. Overdue choreographies are polled for about once per second, and a prepared
+# transaction is resolved after about 30 seconds.
+CHOREOGRAPHY_OVERDUE_SECONDS_MAX = 15.0
+PREPARED_AGE_SECONDS_MAX = 60.0
+
+
+def check_g1_no_abandoned_orders(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that every pending order has a checkout that is running, or parked for an operator with a reason.
+
+    Orders of the uncoordinated (naive) mode have no checkout, so a pending one is always a violation.
+    """
+    for order in records.orders:
+        if order.status != "pending":
+            continue
+        checkout = index.get_checkout(order)
+        if index.is_abandoned(order):
+            yield GuaranteeViolation(
+                "G1", "abandoned", (order.order_id,), _describe_abandoned(order, has_checkout=checkout is not None)
+            )
+        elif checkout is not None and checkout.status == "parked" and not checkout.parked_reason:
+            yield GuaranteeViolation(
+                "G1", "parked-without-reason", (order.order_id,), "parked, but no reason is recorded"
+            )
+
+
+def _describe_abandoned(order: OrderRecord, *, has_checkout: bool) -> str:
+    if order.coordination == NAIVE:
+        return "pending forever: its calls were interrupted, and naive mode records no progress to resume from"
+    return "pending, but its checkout has finished" if has_checkout else "pending, but it has no checkout"
+
+
+def check_g1_choreography_deadlines(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that no choreographed (event-driven) checkout is still in flight long after its deadline.
+
+    A checkout must be aborted at its first deadline, and parked for an operator at its second.
+    """
+    for choreography in records.choreographies:
+        if (
+            choreography.status in IN_FLIGHT_CHOREOGRAPHY_STATUSES
+            and choreography.overdue_seconds > CHOREOGRAPHY_OVERDUE_SECONDS_MAX
+        ):
+            message = f"still {choreography.status} {choreography.overdue_seconds:.0f} s after its deadline"
+            yield GuaranteeViolation("G1", "choreography-overdue", (choreography.order_id,), message)
+
+
+def check_g1_choreographies_finished(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that a choreographed checkout has finished once its order is no longer pending."""
+    for order in records.orders:
+        choreography = index.choreographies.get(order.order_id)
+        if choreography is not None and order.status != "pending" and choreography.status != "ended":
+            message = f"the order is {order.status}, but its checkout is {choreography.status}"
+            yield GuaranteeViolation("G1", "choreography-unfinished", (order.order_id,), message)
+
+
+def check_g2_no_duplicate_effects(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that no transaction has a duplicate charge, stock deduction or shipment, or an excess refund."""
+    for transaction_id, all_charges in index.charges.items():
+        charges = [charge for charge in all_charges if charge.status != VOIDED]
+        if transaction_id.startswith(ORDER_ID_PREFIX) and len(charges) > 1:
+            ids = (transaction_id, *(charge.charge_id for charge in charges))
+            yield GuaranteeViolation("G2", "charged-twice", ids, f"the provider charged {len(charges)} times")
+    for transaction_id, deductions in index.deductions.items():
+        if len(deductions) > 1:
+            yield GuaranteeViolation("G2", "deducted-twice", (transaction_id,), f"{len(deductions)} deductions")
+    for transaction_id, shipments in index.shipments.items():
+        if transaction_id.startswith(ORDER_ID_PREFIX) and len(shipments) > 1:
+            ids = (transaction_id, *(shipment.shipment_id for shipment in shipments))
+            yield GuaranteeViolation("G2", "shipped-twice", ids, f"{len(shipments)} shipments")
+    for charge in records.charges:
+        if not 0 <= charge.refunded_minor <= charge.captured_minor:
+            refunded, captured = (
+                Money(amount, charge.currency) for amount in (charge.refunded_minor, charge.captured_minor)
+            )
+            message = f"refunded {refunded} of {captured}"
+            yield GuaranteeViolation("G2", "refunded-too-much", (charge.charge_id,), message)
+
+
+def check_g3_confirmed_orders_fulfilled(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that each confirmed order has one unrefunded charge, one stock deduction and one active shipment.
+
+    The charge must equal the order's total, and the deduction must match its lines.
+    """
+    for order in records.orders:
+        if order.status in SUCCESSFUL_ORDER_STATUSES:
+            yield from _check_charged(order, index)
+            yield from _check_stock_deducted(order, index)
+            yield from _check_shipment_booked(order, index)
+
+
+def _check_charged(order: OrderRecord, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    charges = index.charges.get(order.order_id, ())
+    unrefunded = [charge for charge in charges if charge.captured_minor and charge.refunded_minor == 0]
+    if len(unrefunded) != 1:
+        yield GuaranteeViolation(
+            "G3", "not-paid-once", (order.order_id,), f"{len(unrefunded)} unrefunded charges, expected 1"
+        )
+    elif (unrefunded[0].amount_minor, unrefunded[0].currency) != (order.total_minor, order.currency):
+        charged, total = (
+            Money(unrefunded[0].amount_minor, unrefunded[0].currency),
+            Money(order.total_minor, order.currency),
+        )
+        message = f"charged {charged}, total is {total}"
+        yield GuaranteeViolation("G3", "wrong-amount", (order.order_id, unrefunded[0].charge_id), message)
+
+
+def _check_stock_deducted(order: OrderRecord, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    deductions = [item for item in index.deductions.get(order.order_id, ()) if item.status == "deducted"]
+    if len(deductions) != 1:
+        yield GuaranteeViolation(
+            "G3", "stock-not-deducted", (order.order_id,), f"{len(deductions)} deductions, expected 1"
+        )
+    elif dict(deductions[0].lines) != dict(order.lines):
+        message = f"deducted {dict(deductions[0].lines)}, ordered {dict(order.lines)}"
+        yield GuaranteeViolation("G3", "wrong-stock", (order.order_id,), message)
+
+
+def _check_shipment_booked(order: OrderRecord, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    active = [item for item in index.shipments.get(order.order_id, ()) if item.status in ACTIVE_SHIPMENT_STATUSES]
+    if len(active) != 1:
+        yield GuaranteeViolation(
+            "G3", "no-live-shipment", (order.order_id,), f"{len(active)} active shipments, expected 1"
+        )
+
+
+def check_g4_failed_orders_compensated(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that rejected, cancelled and abandoned orders have no remaining charge, stock deduction or shipment.
+
+    An order is abandoned if it is pending and no checkout is left to finish it.
+    """
+    for order in records.orders:
+        if order.status in FAILED_ORDER_STATUSES or index.is_abandoned(order):
+            yield from _check_compensated(order, index)
+
+
+def _check_compensated(order: OrderRecord, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    for charge in index.charges.get(order.order_id, ()):
+        if charge.net_minor:
+            message = f"{order.status}, but {Money(charge.net_minor, charge.currency)} was not refunded"
+            yield GuaranteeViolation("G4", "charge-not-refunded", (order.order_id, charge.charge_id), message)
+    for deduction in index.deductions.get(order.order_id, ()):
+        if deduction.status == "deducted":
+            message = f"{order.status}, but {dict(deduction.lines)} was not restocked"
+            yield GuaranteeViolation("G4", "stock-not-released", (order.order_id,), message)
+    for shipment in index.shipments.get(order.order_id, ()):
+        if shipment.status in ACTIVE_SHIPMENT_STATUSES:
+            message = f"{order.status}, but its shipment is {shipment.status}"
+            yield GuaranteeViolation("G4", "shipment-not-cancelled", (order.order_id, shipment.shipment_id), message)
+
+
+def check_g4_holds_released(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that finished and abandoned orders have no remaining holds on stock, money or shipping capacity.
+
+    A hold violates G3 if the order was confirmed, and G4 otherwise.
+    """
+    for order in records.orders:
+        if order.status != "pending" or index.is_abandoned(order):
+            guarantee = "G3" if order.status in SUCCESSFUL_ORDER_STATUSES else "G4"
+            for description, *ids in _find_holds(order, index):
+                message = f"the order is {order.status}, but {description}"
+                yield GuaranteeViolation(guarantee, "hold-not-released", (order.order_id, *ids), message)
+
+
+def _find_holds(order: OrderRecord, index: TransactionIndex) -> Iterator[tuple[str, ...]]:
+    """Yield each reservation of stock, money or carrier capacity that an order still holds.
+
+    Each item is a description followed by the ids of related records.
+    """
+    for deduction in index.deductions.get(order.order_id, ()):
+        if deduction.status == HELD:
+            yield (f"its stock is held: {dict(deduction.lines)}",)
+    for payment in index.payments.get(order.order_id, ()):
+        if payment.status == AUTHORISED:
+            yield f"its payment of {Money(payment.amount_minor, payment.currency)} is authorised", payment.payment_id
+    for charge in index.charges.get(order.order_id, ()):
+        if charge.status == AUTHORISED:
+            yield f"{Money(charge.amount_minor, charge.currency)} is authorised at the provider", charge.charge_id
+    for shipment in index.shipments.get(order.order_id, ()):
+        if shipment.status == HELD:
+            yield "its carrier capacity is held", shipment.shipment_id
+
+
+def check_g4_prepared_transactions_resolved(
+    records: AuditRecords, index: TransactionIndex
+) -> Iterator[GuaranteeViolation]:
+    """Check that no prepared (two-phase commit) transaction is too old or outlives its order's checkout.
+
+    A prepared transaction keeps its rows locked until it is resolved.
+    """
+    orders = {order.order_id: order for order in records.orders}
+    for prepared in records.prepared:
+        ids = (prepared.transaction_id, prepared.gid) if prepared.transaction_id else (prepared.gid,)
+        order = orders.get(prepared.transaction_id)
+        if prepared.age_seconds > PREPARED_AGE_SECONDS_MAX:
+            message = f"prepared in {prepared.service} for {prepared.age_seconds:.0f} s"
+            yield GuaranteeViolation("G4", "prepared-not-resolved", ids, message)
+        elif order is not None and (order.status != "pending" or index.is_abandoned(order)):
+            message = f"prepared in {prepared.service}, but the order is {order.status}"
+            yield GuaranteeViolation(
+                "G3" if order.status in SUCCESSFUL_ORDER_STATUSES else "G4", "prepared-not-resolved", ids, message
+            )
+
+
+def check_g4_no_orphan_effects(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that no payment, deduction or shipment refers to a missing order, and no charge lacks a payment."""
+    order_ids = {order.order_id for order in records.orders}
+    for kind, groups in (
+        ("payment", index.payments),
+        ("deduction", index.deductions),
+        ("shipment", index.shipments),
+    ):
+        for transaction_id in groups:
+            if transaction_id.startswith(ORDER_ID_PREFIX) and transaction_id not in order_ids:
+                yield GuaranteeViolation("G4", f"orphan-{kind}", (transaction_id,), "no such order")
+    for charge in index.charges.get("", ()):
+        if charge.net_minor or charge.status == AUTHORISED:
+            message = f"{charge.status}, but it has no matching payment"
+            yield GuaranteeViolation("G4", "orphan-charge", (charge.charge_id, charge.reference), message)

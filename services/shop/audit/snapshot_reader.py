@@ -1,0 +1,243 @@
+"""Reader that streams audit records from the five databases, using one read-only snapshot of each.
+
+The tables are sorted by transaction id and read in step, like a merge join. All records of a transaction therefore
+arrive in the same chunk, and only a few pages of each table are in memory at a time.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from functools import partial
+from typing import Any, TypeAlias
+
+import asyncpg
+import msgspec
+
+from dockyard.db.postgres import connect
+from dockyard.errors import UnavailableError
+from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from shop.audit.records import (
+    AuditRecords,
+    CarrierCapacityRecord,
+    ChoreographyStatusRecord,
+    DeadLetterCountRecord,
+    ForcedAdminActionRecord,
+    LedgerEntrySumRecord,
+    OrderRecord,
+    PaymentBalanceRecord,
+    PaymentRecord,
+    PreparedTransactionRecord,
+    ProductListingRecord,
+    ProductStockRecord,
+    ProviderChargeRecord,
+    SagaStatusRecord,
+    ShipmentRecord,
+    StockDeductionRecord,
+)
+from shop.audit.table_cursor import TableCursor, TableQuery
+
+Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
+
+# Enough for the server to sort a ledger of a million payments.
+STATEMENT_TIMEOUT_SECONDS = 120.0
+
+# Derives each order's status from its last status-changing event, independently of the order service's code.
+ORDERS_SQL = """
+    SELECT placed.stream_id AS order_id,
+           coalesce((SELECT CASE type WHEN 'OrderConfirmed' THEN 'confirmed' WHEN 'OrderRejected' THEN 'rejected'
+                                      WHEN 'OrderCancelled' THEN 'cancelled' WHEN 'OrderShipped' THEN 'shipped' END
+                       FROM events AS last
+                      WHERE last.stream_id = placed.stream_id
+                        AND type IN ('OrderConfirmed', 'OrderRejected', 'OrderCancelled', 'OrderShipped')
+                      ORDER BY version DESC LIMIT 1), 'pending'),
+           (SELECT max(version) FROM events AS every WHERE every.stream_id = placed.stream_id),
+           (data->'total'->>'minor_units')::bigint, data->'total'->>'currency', (data->'lines')::text,
+           data->>'coordination', data->>'customer_id'
+      FROM events AS placed WHERE version = 1
+"""
+READ_MODEL_SQL = """
+    SELECT order_id, status, version, total_minor, currency, lines::text, coordination, customer_id FROM order_view
+"""
+CATALOGUE_SQL = "SELECT sku, name, price_minor, currency, revision FROM catalogue"
+LISTINGS_SQL = "SELECT sku, name, price_minor, currency, revision FROM products"
+FORCED_ACTIONS_SQL = (
+    "SELECT transaction_id, action_type, operator, justification FROM operator_actions WHERE forced AND NOT rejected"
+)
+# Groups the messages of each ordering key that is blocked by a dead letter.
+DEAD_LETTERS_SQL = """
+    SELECT consumer_group, subject, count(*), (array_agg(error ORDER BY message_id))[1]
+      FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
+"""
+SAGAS_SQL = "SELECT saga_id, status, parked_reason FROM sagas"
+CHOREOGRAPHIES_SQL = """
+    SELECT order_id, status, coalesce(parked_reason, ''), extract(epoch FROM now() - deadline_at)::float8
+      FROM choreographies
+"""
+STOCK_SQL = "SELECT sku, on_hand, reserved, sold, received FROM products"
+DEDUCTIONS_SQL = "SELECT transaction_id, status, lines::text FROM deductions"
+PAYMENTS_SQL = "SELECT payment_id, transaction_id, account_id, amount_minor, currency, status FROM payments"
+LEDGER_ENTRIES_SQL = """
+    SELECT entry_id, postings.currency, sum(postings.amount_minor)::bigint, min(transaction_id) AS transaction_id
+      FROM postings JOIN payments USING (payment_id) GROUP BY entry_id, postings.currency
+"""
+BALANCES_SQL = """
+    SELECT payment_id, sum(postings.amount_minor)::bigint, transaction_id
+      FROM postings JOIN payments USING (payment_id) WHERE account LIKE 'customer:%'
+     GROUP BY payment_id, transaction_id
+"""
+CAPACITIES_SQL = """
+    SELECT carrier_id, zone, ship_date::text, booked, capacity FROM capacity_days
+"""
+SHIPMENTS_SQL = """
+    SELECT shipment_id, transaction_id, carrier_id, zone, ship_date::text, status, parcels FROM shipments
+"""
+CHARGES_SQL = "SELECT charge_id, reference, amount_minor, currency, refunded_minor, status FROM charges"
+CHARGES_BY_PAYMENT_SQL = f"{CHARGES_SQL} WHERE reference = ANY($1)"
+EXISTING_PAYMENTS_SQL = "SELECT payment_id FROM payments WHERE payment_id = ANY($1)"
+# pg_prepared_xacts ignores the snapshot and shows the current state. Dockyard's prepared transactions are named
+# dockyard/<service>/<transaction>. Any others belong to no order.
+PREPARED_TRANSACTIONS_SQL = """
+    SELECT gid, CASE WHEN gid LIKE 'dockyard/%/%' THEN substring(gid FROM '^dockyard/[^/]+/(.*)$') ELSE '' END
+                     COLLATE "C" AS transaction_id,
+           extract(epoch FROM now() - prepared)::float8
+      FROM pg_prepared_xacts WHERE database = current_database()
+"""
+
+_SAGA_STATUSES = {"running": "running", "compensating": "running", "parked": "parked", "ended": "ended"}
+
+
+class _OrderLine(msgspec.Struct):
+    sku: str
+    quantity: int
+
+
+_decode_lines = msgspec.json.Decoder(list[_OrderLine]).decode
+
+
+def _parse_lines(lines: str) -> dict[str, int]:
+    return {line.sku: line.quantity for line in _decode_lines(lines)}
+
+
+def _to_order_record(
+    order_id: str,
+    status: str,
+    version: int,
+    total_minor: int,
+    currency: str,
+    lines: str,
+    coordination: str,
+    customer_id: str,
+) -> OrderRecord:
+    return OrderRecord(order_id, status, version, total_minor, currency, _parse_lines(lines), coordination, customer_id)
+
+
+def _to_saga_record(saga_id: str, status: str, parked_reason: str) -> SagaStatusRecord:
+    return SagaStatusRecord(saga_id, _SAGA_STATUSES[status], parked_reason)
+
+
+def _to_deduction_record(transaction_id: str, status: str, lines: str) -> StockDeductionRecord:
+    return StockDeductionRecord(transaction_id, status, _parse_lines(lines))
+
+
+# Queries without a key column return few rows, such as products and capacities, and are read completely at the start.
+TABLE_QUERIES = (
+    TableQuery("order", "orders", _to_order_record, ORDERS_SQL, "order_id"),
+    TableQuery("order", "read_model", _to_order_record, READ_MODEL_SQL, "order_id"),
+    TableQuery("order", "sagas", _to_saga_record, SAGAS_SQL, "saga_id"),
+    TableQuery("order", "choreographies", ChoreographyStatusRecord, CHOREOGRAPHIES_SQL, "order_id"),
+    TableQuery("order", "catalogue", ProductListingRecord, CATALOGUE_SQL),
+    TableQuery("order", "forced_actions", ForcedAdminActionRecord, FORCED_ACTIONS_SQL),
+    TableQuery("inventory", "products", ProductStockRecord, STOCK_SQL),
+    TableQuery("inventory", "listings", ProductListingRecord, LISTINGS_SQL),
+    TableQuery("inventory", "deductions", _to_deduction_record, DEDUCTIONS_SQL, "transaction_id"),
+    TableQuery("payment", "payments", PaymentRecord, PAYMENTS_SQL, "transaction_id"),
+    TableQuery("payment", "entries", LedgerEntrySumRecord, LEDGER_ENTRIES_SQL, "transaction_id"),
+    TableQuery("payment", "balances", PaymentBalanceRecord, BALANCES_SQL, "transaction_id"),
+    TableQuery("shipping", "capacities", CarrierCapacityRecord, CAPACITIES_SQL),
+    TableQuery("shipping", "shipments", ShipmentRecord, SHIPMENTS_SQL, "transaction_id"),
+    *(
+        TableQuery(
+            name, "prepared", partial(PreparedTransactionRecord, name), PREPARED_TRANSACTIONS_SQL, "transaction_id"
+        )
+        for name in SERVICE_NAMES
+    ),
+    *(
+        TableQuery(name, "dead_letters", partial(DeadLetterCountRecord, name), DEAD_LETTERS_SQL)
+        for name in MESSAGING_SERVICES
+    ),
+)
+
+
+async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[AuditRecords, None]:
+    """Yield the rows that the audit checks, from all databases, in chunks that keep each order's rows together.
+
+    Raises:
+        UnavailableError: If a database cannot be read.
+    """
+    async with AsyncExitStack() as stack:
+        databases = {
+            name: await stack.enter_async_context(_open_snapshot(name, database_urls[name])) for name in SERVICE_NAMES
+        }
+        cursors = [TableCursor(table) for table in TABLE_QUERIES]
+        boundary: str | None = ""
+        while boundary is not None:
+            await asyncio.gather(*(_fill_cursors(name, database, cursors) for name, database in databases.items()))
+            boundary = min((last for cursor in cursors if (last := cursor.last_key) is not None), default=None)
+            fields: dict[str, list[Any]] = defaultdict(list)
+            for cursor in cursors:
+                fields[cursor.table.field] += cursor.pop_before(boundary)
+            payment_ids = [payment.payment_id for payment in fields["payments"]]
+            with _translate_errors("psp"):
+                fields["charges"] = [
+                    ProviderChargeRecord(*row)
+                    for row in await databases["psp"].fetch(CHARGES_BY_PAYMENT_SQL, payment_ids)
+                ]
+            yield AuditRecords(**fields)
+        async for charges in _read_orphan_charges(databases["psp"], databases["payment"]):
+            yield AuditRecords(charges=charges)
+
+
+async def _read_orphan_charges(psp: Connection, payment: Connection) -> AsyncIterator[list[ProviderChargeRecord]]:
+    """Yield pages of the payment provider's charges that have no matching payment in the payment service."""
+    cursor = TableCursor(TableQuery("psp", "charges", ProviderChargeRecord, CHARGES_SQL, "charge_id"))
+    boundary: str | None = ""
+    while boundary is not None:
+        with _translate_errors("psp"):
+            await cursor.fill(psp)
+        boundary = cursor.last_key
+        charges = cursor.pop_before(boundary)
+        with _translate_errors("payment"):
+            payment_ids = {
+                row[0] for row in await payment.fetch(EXISTING_PAYMENTS_SQL, [charge.reference for charge in charges])
+            }
+        yield [charge for charge in charges if charge.reference not in payment_ids]
+
+
+async def _fill_cursors(service: str, database: Connection, cursors: list[TableCursor]) -> None:
+    with _translate_errors(service):
+        for cursor in cursors:
+            if cursor.table.service == service:
+                await cursor.fill(database)
+
+
+@asynccontextmanager
+async def _open_snapshot(service: str, url: str) -> AsyncIterator[Connection]:
+    """Connect to a service's database and yield the connection in a read-only REPEATABLE READ transaction."""
+    with _translate_errors(service):
+        connection = await connect(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
+    try:
+        with _translate_errors(service):
+            await connection.transaction(isolation="repeatable_read", readonly=True).start()
+        yield connection
+    finally:
+        with _translate_errors(service):
+            await connection.close()
+
+
+@contextmanager
+def _translate_errors(service: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, TimeoutError, asyncpg.PostgresError, asyncpg.InterfaceError) as error:
+        raise UnavailableError(f"cannot read the {service} database ({error}): run `dockyard status`") from error

@@ -1,0 +1,283 @@
+"""Drills that kill, freeze or partition a process while clients send orders to every order service replica."""
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass, replace
+from itertools import cycle, pairwise
+from statistics import median
+from urllib.parse import urlsplit
+
+from dockyard.topology import HOST, MESSAGING_SERVICES
+from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.local.health_metrics import ReplicaLeaseMetrics, fetch_health
+from shop.drill.definition import DrillDefinition
+from shop.drill.environment import DrillEnvironment
+from shop.drill.failover_load_client import FailoverLoadClient, OrderTiming
+from shop.drill.fault_proxy import FaultProxy
+from shop.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+
+# The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease
+# expires.
+LEASE_SECONDS = 4.0
+OUTAGE_SECONDS = 3 * LEASE_SECONDS
+# Far below a replica's capacity, so that delays come from the fault and not from the load.
+CLIENTS_PER_REPLICA = 4
+STEADY_STATE_SECONDS = 3.0
+DATABASE_PROCESS = "postgres"
+TAKEOVER_METRIC = "the lost replica's last order finished after, s"
+GAP_METRIC = "longest time without a completed order, s"
+FAILED_METRIC = "failed orders"
+SLOWDOWN_METRIC = "median latency during a restart / normal median"
+
+
+@asynccontextmanager
+async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadClient]:
+    """Keep placing orders during the `async with` block, and for a few fault-free seconds before and after it."""
+    await env.prepare()
+    addresses = {name: (HOST, replica.http_port) for name, replica in env.platform.replicas("order").items()}
+    client, stop = FailoverLoadClient(addresses, env.generate_orders(), env.clock), asyncio.Event()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(client.run(CLIENTS_PER_REPLICA, stop))
+        await env.clock.sleep(STEADY_STATE_SECONDS)
+        try:
+            yield client
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+        finally:
+            stop.set()
+
+
+@dataclass(frozen=True, slots=True)
+class _RestartTimestamps:
+    """The monotonic timestamps of one process kill in a drill.
+
+    They mark the kill, the readiness of the replacement, and the end of the fault-free period that follows.
+    """
+
+    name: str
+    killed_at: float
+    ready_at: float
+    steady_until: float
+
+
+async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the kill drill: under load, kill each service replica in turn and wait for it to restart.
+
+    Every replica is killed at least once, but the simulated payment provider is not. The cycle repeats until `seconds`
+    have passed.
+    """
+    restarts: list[_RestartTimestamps] = []
+    async with background_load(env) as client:
+        deadline = env.clock.monotonic() + seconds
+        names = [name for service in MESSAGING_SERVICES for name in env.platform.replicas(service)]
+        for name in cycle(names):
+            if len(restarts) >= len(names) and env.clock.monotonic() >= deadline:
+                break
+            env.on_progress(f"killing {name}")
+            pid, killed_at = env.platform.kill(name), env.clock.monotonic()
+            client.fault_times.append(killed_at)
+            await asyncio.to_thread(env.platform.wait_ready, name, not_pid=pid)
+            ready_at = env.clock.monotonic()
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+            restarts.append(_RestartTimestamps(name, killed_at, ready_at, env.clock.monotonic()))
+    return _build_result(
+        client,
+        protected,
+        {"processes killed": len(restarts), SLOWDOWN_METRIC: _compute_slowdown(client.results.finished, restarts)},
+    )
+
+
+def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_RestartTimestamps]) -> float | None:
+    """Return the ratio of median order latency during process restarts to that between them, or None without data.
+
+    Orders that were first sent to the killed replica are excluded.
+    """
+    normal_latencies = [
+        order.latency_seconds
+        for restart in restarts
+        for order in finished
+        if restart.ready_at < order.started_at < restart.steady_until
+    ]
+    restart_latencies = [
+        order.latency_seconds
+        for restart in restarts
+        for order in finished
+        if restart.killed_at < order.started_at < restart.ready_at and order.first_replica != restart.name
+    ]
+    return (
+        round(median(restart_latencies) / median(normal_latencies), 2)
+        if restart_latencies and normal_latencies
+        else None
+    )
+
+
+async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the freeze drill: under load, repeatedly suspend the busiest order service replica with SIGSTOP.
+
+    Each pause outlasts the replica's lease on its sagas, so that the other replicas take them over.
+    """
+
+    @asynccontextmanager
+    async def freeze(name: str) -> AsyncIterator[None]:
+        env.platform.kill(name, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            env.platform.kill(name, signal.SIGCONT)
+
+    async def pick_busiest() -> str:
+        return max(await _fetch_leases(env), key=lambda item: item[1].sagas)[0]
+
+    async with background_load(env) as client:
+        metrics = await _run_outages(env, client, seconds, pick_busiest, freeze)
+    return _build_result(client, protected, metrics)
+
+
+async def run_partition(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the partition drill: under load, repeatedly cut one order service replica off from its database.
+
+    Clients and other services can still reach the replica.
+    """
+    name = [*env.platform.replicas("order")][-1]
+    url = urlsplit(env.platform.database_urls["order"])
+    assert url.hostname and url.port, "the order database URL must have a host and a port"
+    proxy = FaultProxy((url.hostname, url.port))
+    await proxy.open()
+    proxied_url = url._replace(netloc=f"{url.netloc.rpartition('@')[0]}@{HOST}:{proxy.port}")
+    await asyncio.to_thread(env.platform.restart, name, {"DOCKYARD_ORDER_DATABASE_URL": proxied_url.geturl()})
+
+    @asynccontextmanager
+    async def cut_off(_: str) -> AsyncIterator[None]:
+        await proxy.freeze()
+        try:
+            yield
+        finally:
+            await proxy.open()
+
+    async def pick_replica() -> str:
+        return name
+
+    async with background_load(env) as client:
+        metrics = await _run_outages(env, client, seconds, pick_replica, cut_off)
+    # Reconnect the replica directly to the database before the proxy closes, so that it can shut down cleanly.
+    await asyncio.to_thread(env.platform.restart, name, {})
+    await proxy.cut()
+    return _build_result(client, protected, metrics)
+
+
+async def _run_outages(
+    env: DrillEnvironment,
+    client: FailoverLoadClient,
+    seconds: float,
+    pick_replica: Callable[[], Awaitable[str]],
+    inject_fault: Callable[[str], AbstractAsyncContextManager[None]],
+) -> dict[str, float | None]:
+    """Repeatedly make an order service replica unavailable, and measure how soon its in-flight orders finish.
+
+    Each outage lasts three times as long as the replica's lease on its sagas.
+    """
+    takeover_seconds: list[float] = []
+    outages = 0
+    deadline = env.clock.monotonic() + seconds
+    while outages == 0 or env.clock.monotonic() < deadline:
+        name = await pick_replica()
+        env.on_progress(f"making {name} unavailable for {OUTAGE_SECONDS:.0f} s")
+        started_at = env.clock.monotonic()
+        client.fault_times.append(started_at)
+        async with inject_fault(name):
+            await env.clock.sleep(OUTAGE_SECONDS)
+        outages += 1
+        await env.clock.sleep(STEADY_STATE_SECONDS)
+        takeover_seconds += [
+            order.finished_at - started_at
+            for order in client.results.finished
+            if _was_in_flight(order, name, started_at)
+        ]
+    return {
+        "replicas lost": outages,
+        "orders on the lost replica": len(takeover_seconds),
+        TAKEOVER_METRIC: round(max(takeover_seconds, default=0.0), 1),
+        "writes rejected by fencing": sum(lease.writes_fenced for _, lease in await _fetch_leases(env)),
+    }
+
+
+async def run_failover(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the failover drill: under load, kill PostgreSQL after each restart until `seconds` have passed."""
+    kills = 0
+    async with background_load(env) as client:
+        deadline = env.clock.monotonic() + seconds
+        while kills == 0 or env.clock.monotonic() < deadline:
+            env.on_progress("killing PostgreSQL")
+            pid = env.platform.kill(DATABASE_PROCESS)
+            client.fault_times.append(env.clock.monotonic())
+            kills += 1
+            await asyncio.to_thread(env.platform.wait_ready, DATABASE_PROCESS, not_pid=pid)
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+    return _build_result(client, protected, {"database restarts": kills})
+
+
+def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
+    return order.first_replica == process and order.started_at < failed_at < order.finished_at
+
+
+async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, ReplicaLeaseMetrics]]:
+    """Fetch the name of each order service replica that holds a lease for running sagas, and the lease's state."""
+    urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
+    results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))
+    return [(name, health.lease) for name, health in zip(urls, results, strict=True) if health and health.lease]
+
+
+def _build_result(client: FailoverLoadClient, protected: bool, metrics: dict[str, float | None]) -> DrillRunResult:
+    finished = sorted(client.results.finished, key=lambda order: order.finished_at)
+    started_at = finished[0].finished_at if finished else 0.0
+    by_second = [0] * (int(finished[-1].finished_at - started_at) + 1 if finished else 0)
+    for order in finished:
+        by_second[int(order.finished_at - started_at)] += 1
+    gap = max((after.finished_at - before.finished_at for before, after in pairwise(finished)), default=None)
+    return DrillRunResult(
+        protected,
+        {
+            **metrics,
+            FAILED_METRIC: len(client.results.failed),
+            GAP_METRIC: None if gap is None else round(gap, 1),
+            "retried orders": sum(order.attempts > 1 for order in finished),
+        },
+        {"finished": len(finished), "failed": len(client.results.failed)},
+        by_second,
+        [round(max(fault_at - started_at, 0.0), 1) for fault_at in client.fault_times],
+    )
+
+
+KILL_DRILL = DrillDefinition(
+    "kill",
+    "When any process is killed, another replica serves its clients and finishes its work.",
+    run_kill,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(SLOWDOWN_METRIC, 2)],
+    comparison=ControlGroupCriterion(GAP_METRIC),
+    replicas=dict.fromkeys(MESSAGING_SERVICES, 2),
+)
+FREEZE_DRILL = DrillDefinition(
+    "freeze",
+    "Other replicas take over the orders of a frozen process, which can write nothing when it resumes.",
+    run_freeze,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(TAKEOVER_METRIC, 9)],
+    comparison=ControlGroupCriterion(GAP_METRIC),
+    replicas={"order": 3},
+)
+PARTITION_DRILL = replace(
+    FREEZE_DRILL,
+    name="partition",
+    hypothesis="Other replicas take over the orders of a process that is cut off from its database.",
+    scenario=run_partition,
+)
+FAILOVER_DRILL = DrillDefinition(
+    "failover",
+    "When the database server is killed and restarts, orders continue where they stopped.",
+    run_failover,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
+    replicas={"order": 2},
+)

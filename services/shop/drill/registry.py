@@ -1,0 +1,30 @@
+"""The registry of all failure and overload drills, keyed by name."""
+
+from collections.abc import Mapping
+
+from shop.drill.circuit_breaker import BREAKER_DRILL
+from shop.drill.crash_recovery import RECOVERY_DRILL
+from shop.drill.definition import DrillDefinition
+from shop.drill.metastable_failure import METASTABLE_DRILL
+from shop.drill.noisy_neighbour import NOISY_NEIGHBOUR_DRILL
+from shop.drill.overload import OVERLOAD_DRILL
+from shop.drill.process_failures import FAILOVER_DRILL, FREEZE_DRILL, KILL_DRILL, PARTITION_DRILL
+from shop.drill.retry_storm import RETRY_STORM_DRILL
+from shop.drill.rolling_restart import ROLLING_RESTART_DRILL
+
+DRILLS: Mapping[str, DrillDefinition] = {
+    drill.name: drill
+    for drill in (
+        OVERLOAD_DRILL,
+        BREAKER_DRILL,
+        RETRY_STORM_DRILL,
+        METASTABLE_DRILL,
+        NOISY_NEIGHBOUR_DRILL,
+        ROLLING_RESTART_DRILL,
+        KILL_DRILL,
+        FREEZE_DRILL,
+        PARTITION_DRILL,
+        FAILOVER_DRILL,
+        RECOVERY_DRILL,
+    )
+}

@@ -1,0 +1,139 @@
+"""A minimal HTTP/1.1 client for load generation, with one request at a time on each keep-alive connection.
+
+The load generator's CPU time is part of the reported cost, so the client does little work: requests are pre-encoded
+bytes, and responses are parsed by httptools (the parser that uvicorn uses).
+"""
+
+import asyncio
+from typing import cast
+
+import httptools
+import msgspec
+
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.telemetry.tracing import UNTRACED_TRACEPARENT
+
+UNSAMPLED_TRACE_HEADER = f"traceparent: {UNTRACED_TRACEPARENT}\r\n"
+# No Dockyard service sends a larger response.
+BODY_BYTES_MAX = 4 * 1024 * 1024
+
+
+class HttpResponse(msgspec.Struct, frozen=True):
+    status: int
+    body: bytes
+
+
+class _HttpClientProtocol(asyncio.Protocol):
+    """An asyncio protocol that parses an HTTP response and resolves the future of the pending request."""
+
+    def __init__(self) -> None:
+        self.response_future: asyncio.Future[HttpResponse] | None = None
+        self.transport: asyncio.Transport | None = None
+        self._parser = httptools.HttpResponseParser(self)
+        self._body: list[bytes] = []
+        self._body_size = 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        # uvloop's transports implement asyncio's interface but do not subclass it.
+        self.transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError as error:
+            self._fail(InDoubtError(f"the response is not valid HTTP: {error}"))
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.transport = None
+        self._fail(InDoubtError("the connection was lost before the response arrived"))
+
+    def on_body(self, body: bytes) -> None:
+        self._body_size += len(body)
+        if self._body_size > BODY_BYTES_MAX:
+            self._fail(InDoubtError(f"the response body exceeds {BODY_BYTES_MAX} bytes"))
+            return
+        self._body.append(body)
+
+    def on_message_complete(self) -> None:
+        response_future, self.response_future = self.response_future, None
+        status, keep_alive = self._parser.get_status_code(), self._parser.should_keep_alive()
+        response = HttpResponse(status, b"".join(self._body))
+        self._body, self._body_size = [], 0
+        if not keep_alive and self.transport is not None:
+            self.transport.close()
+            self.transport = None
+        if response_future is not None and not response_future.done():
+            response_future.set_result(response)
+
+    def time_out(self, seconds: float) -> None:
+        self._fail(InDoubtError(f"no response within {seconds} s"))
+
+    def _fail(self, error: InDoubtError) -> None:
+        response_future, self.response_future = self.response_future, None
+        if response_future is not None and not response_future.done():
+            response_future.set_exception(error)
+        if self.transport is not None:
+            self.transport.abort()
+            self.transport = None
+
+
+class HttpConnection:
+    """A keep-alive HTTP connection that connects on first use and reconnects after the server closes it."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._host = host
+        self._port = port
+        self._protocol: _HttpClientProtocol | None = None
+
+    async def send(self, request: bytes, timeout_seconds: float) -> HttpResponse:
+        """Send a pre-encoded HTTP request and return the response.
+
+        Raises:
+            UnavailableError: If connecting failed, so the request was not sent.
+            InDoubtError: If the request was sent and no valid response arrived in time.
+        """
+        protocol = await self._connect()
+        assert protocol.transport is not None
+        loop = asyncio.get_running_loop()
+        response_future: asyncio.Future[HttpResponse] = loop.create_future()
+        protocol.response_future = response_future
+        protocol.transport.write(request)
+        timer = loop.call_later(timeout_seconds, protocol.time_out, timeout_seconds)
+        try:
+            return await response_future
+        finally:
+            timer.cancel()
+
+    async def _connect(self) -> _HttpClientProtocol:
+        if self._protocol is not None and self._protocol.transport is not None:
+            return self._protocol
+        try:
+            _, self._protocol = await asyncio.get_running_loop().create_connection(
+                _HttpClientProtocol, self._host, self._port
+            )
+        except OSError as error:
+            raise UnavailableError(f"cannot connect to {self._host}:{self._port}") from error
+        return self._protocol
+
+    def close(self) -> None:
+        if self._protocol is not None and self._protocol.transport is not None:
+            self._protocol.transport.abort()
+        self._protocol = None
+
+
+def encode_post(host: str, path: str, body: bytes, *, key: str, wait_seconds: int = 0, traced: bool = False) -> bytes:
+    """Encode an HTTP POST request as raw bytes, with an idempotency key and an optional `Prefer: wait` header.
+
+    Unless `traced`, the request carries an unsampled trace context, so that a benchmark does not measure tracing.
+    """
+    trace = "" if traced else UNSAMPLED_TRACE_HEADER
+    prefer = f"Prefer: wait={wait_seconds}\r\n" if wait_seconds else ""
+    headers = (
+        f"POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nIdempotency-Key: {key}\r\n"
+        f"{prefer}{trace}Content-Length: {len(body)}\r\n\r\n"
+    )
+    return headers.encode("ascii") + body
+
+
+def encode_get(host: str, path: str) -> bytes:
+    return f"GET {path} HTTP/1.1\r\nHost: {host}\r\n{UNSAMPLED_TRACE_HEADER}\r\n".encode("ascii")

@@ -1,0 +1,78 @@
+"""Amounts of money, stored as a whole number of minor units (such as cents) of one currency."""
+
+import re
+from collections.abc import Iterable
+from decimal import Decimal
+
+import msgspec
+from iso4217 import Currency
+
+from dockyard.errors import InvalidRequestError
+
+CURRENCY_CODE_LENGTH = 3
+# Keeps every sum of a batch inside a 64-bit column.
+MINOR_UNITS_MAX = 10**15
+
+# Decimal places by currency code: 2 for EUR, 0 for JPY, 3 for KWD. Codes without a minor unit, such as XAU, have 0.
+_EXPONENTS = {currency.code: currency.exponent or 0 for currency in Currency}
+_AMOUNT = re.compile(r"(?P<whole>[0-9]{1,16})(\.(?P<fraction>[0-9]+))?")
+
+
+class Money(msgspec.Struct, frozen=True, order=True):
+    """An amount in minor units of an ISO 4217 currency: `Money(1999, "EUR")` is 19.99 euros.
+
+    Adding amounts of different currencies is a programming error and fails an assertion.
+
+    Raises:
+        InvalidRequestError: If the currency code is malformed or the amount exceeds `MINOR_UNITS_MAX`.
+    """
+
+    minor_units: int
+    currency: str
+
+    def __post_init__(self) -> None:
+        if len(self.currency) != CURRENCY_CODE_LENGTH or not self.currency.isupper():
+            raise InvalidRequestError(f"currency must be three capital letters, got {self.currency!r}")
+        if abs(self.minor_units) > MINOR_UNITS_MAX:
+            raise InvalidRequestError(f"an amount must be at most {MINOR_UNITS_MAX} minor units")
+
+    @classmethod
+    def parse(cls, amount: str, currency: str) -> "Money":
+        """Parse a decimal amount in major units, such as ``"19.99"``, into `Money` without rounding.
+
+        Raises:
+            InvalidRequestError: If the currency is not in ISO 4217, or the amount is malformed or has too many decimal
+                places.
+        """
+        exponent = _EXPONENTS.get(currency)
+        if exponent is None:
+            raise InvalidRequestError(f"{currency!r} is not an ISO 4217 currency code such as EUR")
+        match = _AMOUNT.fullmatch(amount)
+        if match is None:
+            raise InvalidRequestError(f"{amount!r} is not an amount such as 49.99")
+        fraction = (match["fraction"] or "").rstrip("0")
+        if len(fraction) > exponent:
+            raise InvalidRequestError(f"{amount!r} has too many decimal places: {currency} has {exponent}")
+        return cls(int(match["whole"] + fraction.ljust(exponent, "0")), currency)
+
+    def __add__(self, other: "Money") -> "Money":
+        assert self.currency == other.currency, f"{self.currency} + {other.currency}"
+        return Money(self.minor_units + other.minor_units, self.currency)
+
+    def __neg__(self) -> "Money":
+        return Money(-self.minor_units, self.currency)
+
+    def __mul__(self, count: int) -> "Money":
+        return Money(self.minor_units * count, self.currency)
+
+    def __str__(self) -> str:
+        exponent = _EXPONENTS.get(self.currency)
+        if exponent is None:
+            # Stored amounts must stay readable after ISO 4217 withdraws their currency.
+            return f"{self.minor_units} minor units of {self.currency}"
+        return f"{Decimal(self.minor_units).scaleb(-exponent):f} {self.currency}"
+
+
+def total(amounts: Iterable[Money], currency: str) -> Money:
+    """Return the sum of the amounts of money, or zero in `currency` if there are none."""
+    return sum(amounts, start=Money(0, currency))

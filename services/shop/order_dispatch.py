@@ -1,0 +1,63 @@
+"""Shipment of a confirmed order through the shipping service's REST API, as a warehouse would do it."""
+
+from typing import Any
+from urllib.parse import quote
+
+from dockyard.errors import ConflictError, UnavailableError
+from dockyard_cli.api_client import ApiResponseError
+from dockyard_cli.retrying_http_client import RetryingHttpClient
+
+
+async def ship_order(services: RetryingHttpClient, order_id: str) -> dict[str, Any]:
+    """Dispatch a confirmed order's parcel and wait until the order service has marked the order as shipped.
+
+    Returns:
+        The order. Its status is still "confirmed" if the client's deadline passed after the dispatch.
+
+    Raises:
+        ConflictError: The order is not confirmed, or is being cancelled.
+        ApiResponseError: The order does not exist.
+        UnavailableError: The shipment could not be dispatched before the deadline.
+    """
+    escaped_id = quote(order_id, safe="")
+    path = f"/v1/orders/{escaped_id}"
+    # The read model may lag behind a change that was just made; `as_of` reads the events instead.
+    version = (await services.get("order", f"{path}/history"))["events"][-1]["version"]
+    _check_confirmed(await services.get("order", path, params={"as_of": version}))
+    await _dispatch(services, escaped_id)
+    while True:
+        order: dict[str, Any] = await services.get("order", path)
+        if order["status"] == "shipped" or not await services.pause():
+            return order
+
+
+def _check_confirmed(order: dict[str, Any]) -> None:
+    order_id, status = order["order_id"], order["status"]
+    if status == "pending":
+        raise ConflictError(f"order {order_id} is still pending: ship it once it is confirmed", code="not-confirmed")
+    if status == "shipped":
+        raise ConflictError(f"order {order_id} has already been shipped", code="already-shipped")
+    if status != "confirmed":
+        raise ConflictError(
+            f"order {order_id} was {status} ({order['reason']}) and cannot be shipped", code=f"already-{status}"
+        )
+
+
+async def _dispatch(services: RetryingHttpClient, order_id: str) -> None:
+    """Wait until the shipping service has released a confirmed order's shipment, then dispatch the shipment."""
+    while (shipment := await _fetch_shipment(services, order_id)) is None or shipment["status"] in {"held", "booked"}:
+        if not await services.pause():
+            raise UnavailableError(f"shipping has not released order {order_id} yet: try again", code="not-released")
+    if shipment["status"] == "cancelled":
+        raise ConflictError(f"order {order_id} is being cancelled and cannot be shipped", code="already-cancelled")
+    await services.post("shipping", f"/v1/shipments/{shipment['shipment_id']}/dispatch")
+
+
+async def _fetch_shipment(services: RetryingHttpClient, order_id: str) -> dict[str, Any] | None:
+    try:
+        return dict(await services.get("shipping", f"/v1/transactions/{order_id}/shipment"))
+    except ApiResponseError as error:
+        # In a two-phase commit the order is confirmed just before shipping commits the booking.
+        if error.code == "not-found":
+            return None
+        raise
