@@ -1,1 +1,5 @@
 """Dockyard: sagas, event sourcing and resilience patterns for FastAPI and SQLAlchemy services."""
+
+import lazy_loader
+
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

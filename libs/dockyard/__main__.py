@@ -13,7 +13,8 @@ def main() -> int:
     if not package.isidentifier() or find_spec(package) is None or find_spec(f"{package}.main") is None:
         sys.stderr.write("usage: python -m dockyard PACKAGE [migrate], where PACKAGE has a module named main\n")
         return 2
-    return serve.main(import_module(f"{package}.main").PROCESS, sys.argv[2:])
+    module = import_module(f"{package}.main")
+    return serve.main(module.service.process if hasattr(module, "service") else module.PROCESS, sys.argv[2:])
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.cluster.lease import LEASE_TTL_SECONDS_MAX
 from dockyard.runtime.envelope_encryption import KEY_PATTERN
 from dockyard.runtime.settings import RetentionSettings
 from order.choreography import DEADLINE_SECONDS
@@ -28,17 +27,6 @@ class OrderSettings(RetentionSettings):
         ge=1,
         le=100_000,
         description="Maximum number of sagas in memory. Further sagas wait in the saga log.",
-    )
-    lease_seconds: float = Field(
-        default=4,
-        ge=1,
-        le=LEASE_TTL_SECONDS_MAX,
-        description="How long after a replica's last heartbeat other replicas take over its sagas.",
-    )
-    lease_store_url: str = Field(
-        default="",
-        pattern=r"^(etcd://[^/]+)?$",
-        description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
     )
     orders_in_flight_max: int = Field(
         default=256,

@@ -19,9 +19,7 @@ def stream_for(topic: str, source: str, subject: str) -> str:
     `source` is a service name, or a CloudEvents source path that ends in one.
     """
     service = source.rpartition("/")[2]
-    assert service in TOPICS[topic].sources, (
-        f"{service} does not publish {topic}"
-    )
+    assert service in TOPICS[topic].sources, f"{service} does not publish {topic}"
     return _stream_name(topic, service, zlib.crc32(subject.encode()) % PARTITIONS)
 
 

@@ -176,6 +176,21 @@ class ServiceSettings(DatabaseSettings):
         default=False,
         description="Let a new process bind the same ports before this one stops, for restarts without downtime.",
     )
+    peers: dict[str, str] = Field(
+        default={},
+        description="The services that this one calls, as a JSON object from name to gRPC `host:port` or HTTP URL.",
+    )
+    lease_seconds: float = Field(
+        default=4,
+        ge=1,
+        le=60,
+        description="How long after a replica's last heartbeat other replicas take over its sagas.",
+    )
+    lease_store_url: str = Field(
+        default="",
+        pattern=r"^(etcd://[^/]+)?$",
+        description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
+    )
     failpoint: str = Field(
         default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
     )

@@ -1,0 +1,12 @@
+from .core.context import ServiceContext as ServiceContext
+from .errors import ConflictError as ConflictError
+from .errors import DockyardError as DockyardError
+from .errors import InDoubtError as InDoubtError
+from .errors import InvalidRequestError as InvalidRequestError
+from .errors import NotFoundError as NotFoundError
+from .errors import RejectedError as RejectedError
+from .errors import UnavailableError as UnavailableError
+from .runtime.settings import ServiceSettings as ServiceSettings
+from .service.service import Resource as Resource
+from .service.service import Service as Service
+from .transaction import Transaction as Transaction

@@ -1,0 +1,150 @@
+"""The state of one run of a service: its settings, connection pools, background tasks and shutdown hooks."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from dockyard.cluster.lease_store_factory import open_lease_store
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.database import Database
+from dockyard.errors import StartupError
+from dockyard.grpc.client import create_channel
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.runtime.background_tasks import BackgroundTask
+from dockyard.runtime.certificates import get_certificate_store
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime.failpoints import failpoint
+from dockyard.runtime.settings import ServiceSettings
+
+if TYPE_CHECKING:
+    from dockyard.participant.safeguard_factories import SafeguardFactories
+
+T = TypeVar("T")
+
+# One connection for notifications and one for lease renewal, in a pool of their own so that load cannot delay them.
+CLUSTER_POOL_SIZE = 2
+
+
+def commit_failpoints(service: str) -> tuple[str, str]:
+    """Return the names of the failpoints before and after a service's commits."""
+    return f"{service}.commit.before", f"{service}.commit.after"
+
+
+@dataclass(eq=False)
+class ServiceContext:
+    """The infrastructure of a running service. `Service.resource` functions receive it at startup.
+
+    Attributes:
+        name: The service's name.
+        settings: The service's settings.
+        clock: The source of time.
+        ids: The generator of time-sortable ids.
+        database: The main connection pool.
+        short_lock_database: A small pool with a short lock timeout, for work that must not wait for locks.
+        cluster_database: A small pool for leases and notifications.
+        membership: The live replicas. Only a coordinator joins; otherwise every replica regards itself as the leader.
+        safeguards: The implementations of the barrier, the inbox and the other safeguards.
+        exit_stack: Closes resources when the service stops.
+    """
+
+    name: str
+    settings: ServiceSettings
+    clock: Clock
+    ids: IdGenerator
+    database: Database
+    short_lock_database: Database
+    cluster_database: Database
+    membership: ClusterMembership
+    safeguards: "SafeguardFactories"
+    exit_stack: AsyncExitStack
+    tasks: list[BackgroundTask] = field(default_factory=list, init=False)
+    shutdown_hooks: list[Callable[[], None]] = field(default_factory=list, init=False)
+    drain_hooks: list[Callable[[], Awaitable[None]]] = field(default_factory=list, init=False)
+    _singletons: dict[object, Any] = field(default_factory=dict, init=False)
+    _grpc_clients: dict[str, GrpcServiceClient] = field(default_factory=dict, init=False)
+
+    def add_task(self, task: BackgroundTask) -> None:
+        """Run a coroutine function until shutdown, and restart it with backoff if it stops. Call this at startup."""
+        self.tasks.append(task)
+
+    def on_shutdown(self, hook: Callable[[], None]) -> None:
+        """Call `hook` before the servers stop, to end long-polling requests that would delay the shutdown."""
+        self.shutdown_hooks.append(hook)
+
+    def on_drain(self, hook: Callable[[], Awaitable[None]]) -> None:
+        """Await `hook` after the servers and tasks have stopped, to finish work in flight. Hooks run in order."""
+        self.drain_hooks.append(hook)
+
+    def get(self, factory: Callable[["ServiceContext"], T]) -> T:
+        """Return this run's single result of `factory(context)`, creating it on first use."""
+        if factory not in self._singletons:
+            self._singletons[factory] = factory(self)
+        instance: T = self._singletons[factory]
+        return instance
+
+    def peer_address(self, peer: str) -> str:
+        """Return a peer's address from the settings. Raises `StartupError` if the peer is not configured."""
+        if peer not in self.settings.peers:
+            raise StartupError(
+                f"the address of {peer} is unknown: add it to the peers of {self.name} in dockyard.toml,"
+                f" or to DOCKYARD_{self.name.upper()}_PEERS"
+            )
+        return self.settings.peers[peer]
+
+    def grpc_client(self, peer: str) -> GrpcServiceClient:
+        """Return the shared gRPC client of a peer. Raises `StartupError` if the peer is not configured."""
+        if peer not in self._grpc_clients:
+            channel = create_channel(self.peer_address(peer), get_certificate_store(self.settings.tls_directory))
+            self.exit_stack.push_async_callback(channel.close)
+            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, self.safeguards.call_policy(peer, self.clock))
+        return self._grpc_clients[peer]
+
+    @asynccontextmanager
+    async def unit(self, *, wait_for_locks: bool = True) -> AsyncIterator[UnitOfWork]:
+        """Open a unit of work that commits when the block ends, and rolls back if the block raises.
+
+        Raises:
+            UnavailableError: If nothing was committed. Retry.
+            InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
+        """
+        before_commit, after_commit = commit_failpoints(self.name)
+        async with (self.database if wait_for_locks else self.short_lock_database).transaction() as connection:
+            unit = UnitOfWork(self, connection)
+            yield unit
+            await unit.flush()
+            failpoint(before_commit)
+        failpoint(after_commit)
+        unit.notify_committed()
+
+
+@asynccontextmanager
+async def open_context(
+    name: str, settings: ServiceSettings, clock: Clock, safeguards: "SafeguardFactories"
+) -> AsyncIterator[ServiceContext]:
+    """Create a service's context, whose pools connect on first use, and close all its resources on exit."""
+    url, application = settings.database_url, f"dockyard-{name}"
+    database = Database.open(url, settings.database_pool_size, application)
+    short_lock_database = Database.open_short_lock_pool(url, application)
+    cluster_database = Database.open(url, CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
+    async with AsyncExitStack() as stack:
+        for pool in (database, short_lock_database, cluster_database):
+            stack.push_async_callback(pool.close)
+        certificates = get_certificate_store(settings.tls_directory)
+        verify = certificates.for_http_client() if certificates else None
+        leases = await stack.enter_async_context(
+            open_lease_store(settings.lease_store_url, settings.lease_seconds, cluster_database, name, verify)
+        )
+        yield ServiceContext(
+            name=name,
+            settings=settings,
+            clock=clock,
+            ids=IdGenerator(clock),
+            database=database,
+            short_lock_database=short_lock_database,
+            cluster_database=cluster_database,
+            membership=ClusterMembership(leases, clock),
+            safeguards=safeguards,
+            exit_stack=stack,
+        )

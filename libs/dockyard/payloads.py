@@ -1,0 +1,106 @@
+"""Serialisation of requests, results and events, which may be protobuf messages or Python data classes."""
+
+import dataclasses
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+from types import NoneType
+from typing import Any, Generic, TypeVar
+
+import msgspec
+import pydantic
+from google.protobuf import json_format
+from google.protobuf.message import DecodeError, Message
+
+from dockyard.errors import InvalidRequestError
+
+T = TypeVar("T")
+
+
+class Codec(Generic[T]):
+    """A converter between values of one type and their bytes or JSON forms.
+
+    Protobuf messages use their binary encoding, and all other types use JSON.
+
+    Args:
+        payload_type: A protobuf message, Pydantic model, dataclass or msgspec struct, or None for an empty payload.
+
+    Attributes:
+        name: The full name of a protobuf message, or the name of the class.
+
+    Raises:
+        TypeError: If the type is not supported.
+    """
+
+    def __init__(self, payload_type: type[T] | None) -> None:
+        self.type: Any = payload_type or NoneType
+        self._is_protobuf = issubclass(self.type, Message)
+        self._is_pydantic = issubclass(self.type, pydantic.BaseModel)
+        is_plain = issubclass(self.type, msgspec.Struct | NoneType) or dataclasses.is_dataclass(self.type)
+        if not (self._is_protobuf or self._is_pydantic or is_plain):
+            raise TypeError(f"{self.type.__name__} must be a Pydantic model, a dataclass or a protobuf message")
+        self.name: str = self.type.DESCRIPTOR.full_name if issubclass(self.type, Message) else self.type.__name__
+
+    def encode(self, value: T) -> bytes:
+        """Return the bytes of a value. Raises `TypeError` if the value has another type."""
+        checked = self._check(value)
+        if self._is_protobuf:
+            return bytes(checked.SerializeToString(deterministic=True))
+        if self._is_pydantic:
+            return str(checked.model_dump_json(by_alias=True)).encode()
+        return b"" if checked is None else msgspec.json.encode(checked)
+
+    def decode(self, data: bytes) -> T:
+        """Parse the result of `encode`. Raises `InvalidRequestError` if the data is not valid for the type."""
+        with self._reporting_invalid_data():
+            if self._is_protobuf:
+                value: T = self.type.FromString(data)
+            elif self._is_pydantic:
+                value = self.type.model_validate_json(data)
+            else:
+                value = msgspec.json.decode(data or b"null", type=self.type)
+        return value
+
+    def to_json(self, value: T) -> Any:
+        """Convert a value to dicts, lists, strings and numbers. Raises `TypeError` if the value has another type."""
+        checked = self._check(value)
+        if self._is_protobuf:
+            return json_format.MessageToDict(checked, preserving_proto_field_name=True)
+        if self._is_pydantic:
+            return checked.model_dump(mode="json", by_alias=True)
+        return msgspec.to_builtins(checked, str_keys=True)
+
+    def from_json(self, data: Any) -> T:
+        """Parse the result of `to_json`. Raises `InvalidRequestError` if the data is not valid for the type."""
+        with self._reporting_invalid_data():
+            if self._is_protobuf:
+                value: T = json_format.ParseDict(data, self.type(), ignore_unknown_fields=True)
+            elif self._is_pydantic:
+                # Through JSON, because a strict model accepts a string for a date only there.
+                value = self.type.model_validate_json(msgspec.json.encode(data))
+            else:
+                value = msgspec.convert(data, self.type, str_keys=True)
+        return value
+
+    def _check(self, value: T) -> Any:
+        if not isinstance(value, self.type):
+            raise TypeError(f"expected {self.name}, got {type(value).__name__}")
+        return value
+
+    @contextmanager
+    def _reporting_invalid_data(self) -> Iterator[None]:
+        try:
+            yield
+        except pydantic.ValidationError as error:
+            # Pydantic's own message quotes the input, which may be sensitive.
+            fields = {".".join(map(str, item["loc"])): item["msg"] for item in error.errors()}
+            summary = "; ".join(f"{path}: {problem}" for path, problem in fields.items())
+            raise InvalidRequestError(f"invalid {self.name}: {summary}", fields=fields) from None
+        except (DecodeError, json_format.ParseError, msgspec.DecodeError) as error:
+            raise InvalidRequestError(f"invalid {self.name}: {error}") from error
+
+
+@cache
+def codec_for(payload_type: type[Any] | None) -> Codec[Any]:
+    """Return the shared codec of a type."""
+    return Codec(payload_type)

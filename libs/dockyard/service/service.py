@@ -1,0 +1,278 @@
+"""The declaration of a service, from which its process is built."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Generic, TypeVar, cast, overload
+
+import httpx
+from fastapi import APIRouter
+from sqlalchemy import MetaData
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from dockyard.core.context import ServiceContext, commit_failpoints, open_context
+from dockyard.db.migrate import check_schema
+from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, create_server
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.http.json_bodies import StrictJsonRoute
+from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.resilience.http_client import ResilientHttpClient
+from dockyard.runtime.background_tasks import BackgroundTask
+from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.runtime.failpoints import declare
+from dockyard.runtime.request_context import Priority
+from dockyard.runtime.settings import ServiceSettings
+from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition
+from dockyard.transaction import Transaction
+
+S = TypeVar("S", bound=ServiceSettings)
+T = TypeVar("T")
+
+PARTICIPANT_SERVICE = "dockyard.v1.ParticipantService"
+
+
+class Resource(Generic[T]):
+    """A handle to an object that exists while its service runs. Call the handle to get the object."""
+
+    def __init__(self, name: str, open_value: Callable[[ServiceContext], Any]) -> None:
+        self._name = name
+        self._open_value = open_value
+        self._values: list[T] = []
+
+    def __call__(self) -> T:
+        """Return the object. Raises `RuntimeError` if the service is not running, or has not opened it yet."""
+        if not self._values:
+            raise RuntimeError(f"{self._name} is not open: resources open at startup, in the order of declaration")
+        return self._values[0]
+
+    async def open(self, context: ServiceContext) -> None:
+        """Create the object for one run. The service calls this at startup."""
+        context.exit_stack.callback(self._values.clear)
+        if inspect.isasyncgenfunction(self._open_value):
+            value = await context.exit_stack.enter_async_context(asynccontextmanager(self._open_value)(context))
+        else:
+            value = self._open_value(context)
+        self._values.append(await value if inspect.iscoroutine(value) else value)
+
+
+@dataclass(frozen=True, slots=True)
+class _Servicer:
+    name: str
+    create: Callable[[], Any]
+    register: Callable[[Any, Any], None]
+    is_admin: bool
+
+
+class Service(Generic[S]):
+    """A microservice: a FastAPI app, a gRPC server, a PostgreSQL database and the handlers declared on them.
+
+    Assign it to `service` in the module `main` of a package. `dockyard up` or `python -m dockyard PACKAGE` runs it with
+    health checks, metrics, tracing, structured logs and graceful shutdown.
+
+    Args:
+        name: The name in `dockyard.toml`. Settings are read from variables that start with `DOCKYARD_<NAME>_`.
+        settings: A subclass of `ServiceSettings` that adds the service's own settings.
+        metadata: The SQLAlchemy metadata of the service's tables, from which migrations are generated.
+        migrations: The directory of the service's Alembic migrations. The framework migrates its own tables.
+        description: One sentence for the OpenAPI document.
+
+    Attributes:
+        app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
+        admin_app: The FastAPI application for operators, which is served on its own port.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        settings: type[S] = ServiceSettings,  # type: ignore[assignment]  # TypeVar defaults need Python 3.13.
+        metadata: MetaData | None = None,
+        migrations: Path | None = None,
+        description: str = "",
+    ) -> None:
+        self.name = name
+        self.metadata = metadata
+        self.migrations = migrations
+        namespace = {"model_config": {"env_prefix": f"DOCKYARD_{name.upper()}_"}, "__module__": settings.__module__}
+        self.settings_class = cast(type[S], type(settings.__name__, (settings,), namespace))
+        self.app = create_app(name, description, APIRouter(), [self._check_database])
+        self.admin_app = create_admin_app(name, [self._check_database])
+        self.app.router.route_class = StrictJsonRoute
+        self._resources: list[Resource[Any]] = []
+        self._servicers: list[_Servicer] = []
+        self._context: ServiceContext | None = None
+        declare(*commit_failpoints(name))
+
+    @property
+    def context(self) -> ServiceContext:
+        """The infrastructure of the current run. Raises `RuntimeError` if the service is not running."""
+        if self._context is None:
+            raise RuntimeError(f"the service {self.name} is not running")
+        return self._context
+
+    @property
+    def settings(self) -> S:
+        """The settings of the current run. Raises `RuntimeError` if the service is not running."""
+        return cast(S, self.context.settings)
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[Transaction]:
+        """Open a transaction that commits when the block ends. For a write that clients may retry, use `command`.
+
+        Raises:
+            UnavailableError: If nothing was committed.
+            InDoubtError: If the connection was lost during the commit.
+        """
+        async with self.context.unit() as unit:
+            yield Transaction(unit)
+
+    @asynccontextmanager
+    async def session(self) -> AsyncIterator[AsyncSession]:
+        """Open a SQLAlchemy session for queries. Raises `UnavailableError` if the database is unavailable."""
+        async with self.context.database.transaction() as connection:
+            yield connection.session
+
+    @overload
+    def resource(self, open_value: Callable[[ServiceContext], AsyncIterator[T]]) -> Resource[T]: ...
+    @overload
+    def resource(self, open_value: Callable[[ServiceContext], Awaitable[T]]) -> Resource[T]: ...
+    @overload
+    def resource(self, open_value: Callable[[ServiceContext], T]) -> Resource[T]: ...
+    def resource(self, open_value: Callable[[ServiceContext], Any]) -> Resource[Any]:
+        """Declare an object that is created at startup, such as a cache or a client.
+
+        Args:
+            open_value: A class or function that takes the `ServiceContext` and returns the object. An async generator
+                yields it instead, and cleans up after the `yield`.
+        """
+        resource: Resource[Any] = Resource(getattr(open_value, "__name__", "a resource"), open_value)
+        self._resources.append(resource)
+        return resource
+
+    def background(self, task: BackgroundTask) -> BackgroundTask:
+        """Run a coroutine function on every replica until shutdown. It is restarted with backoff if it stops."""
+        self.resource(lambda context: context.add_task(task))
+        return task
+
+    def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
+        """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
+
+        Args:
+            peer: The name under which the settings' `peers` hold the base URL.
+            **options: Passed to `dockyard.resilience.ResilientHttpClient`, for example `timeout` and `headers`.
+        """
+
+        async def open_client(context: ServiceContext) -> AsyncIterator[httpx.AsyncClient]:
+            policy = context.safeguards.call_policy(peer, context.clock)
+            async with ResilientHttpClient(context.peer_address(peer), policy, **options) as client:
+                yield client
+
+        return self.resource(open_client)
+
+    def grpc_client(self, peer: str) -> Resource[GrpcServiceClient]:
+        """Declare a gRPC client, with retries and a circuit breaker, for a service in the settings' `peers`."""
+        return self.resource(lambda context: context.grpc_client(peer))
+
+    def add_servicer(
+        self, name: str, create: Callable[[], Any], register: Callable[[Any, Any], None], *, admin: bool = False
+    ) -> None:
+        """Serve a gRPC service, with health checks, reflection, tracing and error mapping.
+
+        Args:
+            name: The full name of the gRPC service, such as `travel.v1.TripService`.
+            create: The servicer's class, or a function that returns the servicer. It is called at startup.
+            register: The generated function `add_…Servicer_to_server`.
+            admin: Serve it on the admin port.
+        """
+        self._servicers.append(_Servicer(name, create, register, admin))
+
+    @asynccontextmanager
+    async def running(
+        self,
+        settings: S,
+        *,
+        clock: Clock | None = None,
+        safeguards: SafeguardFactories = ALL_SAFEGUARDS,
+        background_tasks: bool = True,
+    ) -> AsyncIterator[ServiceContext]:
+        """Run the service in the current event loop without listening on any port, for tests and scripts.
+
+        The database must be migrated. Call `app` through `httpx.ASGITransport`.
+        """
+        async with self._open(settings, clock or SystemClock(), safeguards) as context:
+            try:
+                async with asyncio.TaskGroup() as group:
+                    tasks = [group.create_task(_call(task)) for task in context.tasks if background_tasks]
+                    yield context
+                    for task in tasks:
+                        task.cancel()
+            except BaseExceptionGroup as errors:
+                raise errors.exceptions[0] if len(errors.exceptions) == 1 else errors from None
+            finally:
+                for drain in context.drain_hooks:
+                    await drain()
+
+    @property
+    def process(self) -> ServiceDefinition[S]:
+        """The definition from which `python -m dockyard` runs or migrates the service."""
+        return ServiceDefinition(self.name, self.settings_class, self.migrations, self._build)  # type: ignore[arg-type, unused-ignore]
+
+    @asynccontextmanager
+    async def _open(self, settings: S, clock: Clock, safeguards: SafeguardFactories) -> AsyncIterator[ServiceContext]:
+        if self._context is not None:
+            raise RuntimeError(f"the service {self.name} is already running in this process")
+        try:
+            async with open_context(self.name, settings, clock, safeguards) as self._context:
+                await check_schema(self.context.database, self.migrations)  # type: ignore[arg-type, unused-ignore]
+                for resource in self._resources:
+                    await resource.open(self.context)
+                yield self.context
+        finally:
+            self._context = None
+
+    @asynccontextmanager
+    async def _build(
+        self, settings: S, safeguards: SafeguardFactories = ALL_SAFEGUARDS
+    ) -> AsyncIterator[ServiceComponents]:
+        async with self._open(settings, SystemClock(), safeguards) as context:
+
+            def release_waiters() -> None:
+                for hook in context.shutdown_hooks:
+                    hook()
+
+            yield ServiceComponents(
+                app=self.app,
+                admin_app=self.admin_app,
+                grpc=self._create_grpc_server(admin=False),
+                admin_grpc=self._create_grpc_server(admin=True),
+                background_tasks=context.tasks,
+                release_waiters=release_waiters,
+                drain=context.drain_hooks,
+            )
+
+    def _create_grpc_server(self, *, admin: bool) -> GrpcServer:
+        servicers = [servicer for servicer in self._servicers if servicer.is_admin is admin]
+        names = [servicer.name for servicer in servicers]
+
+        def register_all(server: Any) -> None:
+            for servicer in servicers:
+                servicer.register(servicer.create(), server)
+
+        return create_server(
+            names,
+            register_all,
+            self.settings.grpc_connection_options,
+            Priority.CRITICAL if admin else Priority.NORMAL,
+            BATCH_REQUEST_BYTES_MAX if PARTICIPANT_SERVICE in names else REQUEST_BYTES_MAX,
+        )
+
+    async def _check_database(self) -> None:
+        await self.context.database.ping()
+
+
+async def _call(task: BackgroundTask) -> None:
+    await task()

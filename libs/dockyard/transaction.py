@@ -1,0 +1,57 @@
+"""The transaction that every handler receives."""
+
+from collections.abc import Callable
+from datetime import datetime
+
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.connection import Connection
+from dockyard.participant.barrier import ExecutionMode
+
+
+class Transaction:
+    """A handler's access to the service's database. Everything done through it commits together or not at all.
+
+    The framework commits after the handler returns, and discards the handler's writes if it raises. Handlers that run
+    at the same time may share one database transaction (group commit), and one may run again if another fails. A
+    handler must therefore have no effect outside the transaction, and must not call another service.
+
+    Attributes:
+        id: In an action or saga step, the id of the distributed transaction. In a subscription, the event's key. In a
+            command, its idempotency key. Otherwise empty.
+        step: The name of the saga step or command. It tells two calls of one action in one transaction apart.
+        mode: Whether an action takes effect at once, as a hold (TCC), or in a prepared transaction.
+        unit: The underlying unit of work, for the framework's own use.
+    """
+
+    def __init__(
+        self, unit: UnitOfWork, transaction_id: str = "", step: str = "", mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    ) -> None:
+        self.unit = unit
+        self.id = transaction_id
+        self.step = step
+        self.mode = mode
+
+    @property
+    def session(self) -> AsyncSession:
+        """A SQLAlchemy session in this transaction. Do not commit or roll it back: return or raise instead."""
+        return self.unit.connection.session
+
+    @property
+    def connection(self) -> Connection:
+        """The connection under `session`, which runs prepared `text()` statements at about half the CPU cost."""
+        return self.unit.connection
+
+    @property
+    def now(self) -> datetime:
+        """The current time in UTC."""
+        return self.unit.context.clock.now()
+
+    def new_id(self, prefix: str) -> str:
+        """Return a unique id that sorts by creation time, such as `trip_0192f3c1a5b37cde8f0123456789abcd`."""
+        return self.unit.context.ids.new(prefix)
+
+    def after_commit(self, callback: Callable[[], object]) -> None:
+        """Call `callback` once the transaction has committed. A crash can prevent the call, so use it for hints."""
+        self.unit.after_commit(callback)
