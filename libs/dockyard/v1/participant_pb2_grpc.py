@@ -3,6 +3,7 @@
 import grpc
 import warnings
 
+from dockyard.v1 import participant_pb2 as dockyard_dot_v1_dot_participant__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -22,3 +23,174 @@ if _version_not_supported:
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
+
+
+class ParticipantServiceStub:
+    """The API through which coordinators run a service's actions, and confirm or compensate them. Every participant
+    provides it. Requests and results are bytes, in the encoding that the action's contract declares: the protobuf wire
+    format for a protobuf message, and JSON otherwise.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.Execute = channel.stream_stream(
+                '/dockyard.v1.ParticipantService/Execute',
+                request_serializer=dockyard_dot_v1_dot_participant__pb2.ExecuteRequest.SerializeToString,
+                response_deserializer=dockyard_dot_v1_dot_participant__pb2.ExecuteResponse.FromString,
+                _registered_method=True)
+        self.ExecuteBatch = channel.unary_unary(
+                '/dockyard.v1.ParticipantService/ExecuteBatch',
+                request_serializer=dockyard_dot_v1_dot_participant__pb2.ExecuteBatchRequest.SerializeToString,
+                response_deserializer=dockyard_dot_v1_dot_participant__pb2.ExecuteBatchResponse.FromString,
+                _registered_method=True)
+        self.GetTrail = channel.unary_unary(
+                '/dockyard.v1.ParticipantService/GetTrail',
+                request_serializer=dockyard_dot_v1_dot_participant__pb2.GetTrailRequest.SerializeToString,
+                response_deserializer=dockyard_dot_v1_dot_participant__pb2.GetTrailResponse.FromString,
+                _registered_method=True)
+
+
+class ParticipantServiceServicer:
+    """The API through which coordinators run a service's actions, and confirm or compensate them. Every participant
+    provides it. Requests and results are bytes, in the encoding that the action's contract declares: the protobuf wire
+    format for a protobuf message, and JSON otherwise.
+    """
+
+    def Execute(self, request_iterator, context):
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ExecuteBatch(self, request, context):
+        """Executes a batch of commands and returns one result for each, in order. A command that waits too long for an
+        external system gets an in-doubt fault; retry it with the same idempotency key.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetTrail(self, request, context):
+        """Returns what the service did for a transaction, and what is still in effect.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_ParticipantServiceServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'Execute': grpc.stream_stream_rpc_method_handler(
+                    servicer.Execute,
+                    request_deserializer=dockyard_dot_v1_dot_participant__pb2.ExecuteRequest.FromString,
+                    response_serializer=dockyard_dot_v1_dot_participant__pb2.ExecuteResponse.SerializeToString,
+            ),
+            'ExecuteBatch': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExecuteBatch,
+                    request_deserializer=dockyard_dot_v1_dot_participant__pb2.ExecuteBatchRequest.FromString,
+                    response_serializer=dockyard_dot_v1_dot_participant__pb2.ExecuteBatchResponse.SerializeToString,
+            ),
+            'GetTrail': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTrail,
+                    request_deserializer=dockyard_dot_v1_dot_participant__pb2.GetTrailRequest.FromString,
+                    response_serializer=dockyard_dot_v1_dot_participant__pb2.GetTrailResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'dockyard.v1.ParticipantService', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('dockyard.v1.ParticipantService', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class ParticipantService:
+    """The API through which coordinators run a service's actions, and confirm or compensate them. Every participant
+    provides it. Requests and results are bytes, in the encoding that the action's contract declares: the protobuf wire
+    format for a protobuf message, and JSON otherwise.
+    """
+
+    @staticmethod
+    def Execute(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/dockyard.v1.ParticipantService/Execute',
+            dockyard_dot_v1_dot_participant__pb2.ExecuteRequest.SerializeToString,
+            dockyard_dot_v1_dot_participant__pb2.ExecuteResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExecuteBatch(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dockyard.v1.ParticipantService/ExecuteBatch',
+            dockyard_dot_v1_dot_participant__pb2.ExecuteBatchRequest.SerializeToString,
+            dockyard_dot_v1_dot_participant__pb2.ExecuteBatchResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTrail(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dockyard.v1.ParticipantService/GetTrail',
+            dockyard_dot_v1_dot_participant__pb2.GetTrailRequest.SerializeToString,
+            dockyard_dot_v1_dot_participant__pb2.GetTrailResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

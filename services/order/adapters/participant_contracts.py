@@ -24,7 +24,7 @@ def _encode_charge(body: ChargeCard) -> Mapping[str, Any]:
 
 
 def _encode_book_shipment(body: BookShipment) -> Mapping[str, Any]:
-    return {"book": shipping_pb2.Book(address=to_message(kernel_pb2.Address, body.address), parcels=1)}
+    return {"book": shipping_pb2.BookShipment(address=to_message(kernel_pb2.Address, body.address), parcels=1)}
 
 
 CONTRACTS: Mapping[str, ParticipantGrpcTypes] = {

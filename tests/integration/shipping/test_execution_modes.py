@@ -62,7 +62,7 @@ def build_command(
             return shipping_pb2.Command(context=command_context, cancel=shipping_pb2.Cancel())
         case _:
             address = kernel_pb2.Address(name="Ada", street="Quay 1", city="Hamburg", postcode="20457", zone=zone)
-            return shipping_pb2.Command(context=command_context, book=shipping_pb2.Book(address=address))
+            return shipping_pb2.Command(context=command_context, book=shipping_pb2.BookShipment(address=address))
 
 
 async def execute_batch(shipping: ShippingApiClients, *commands: shipping_pb2.Command) -> list[str]:

@@ -392,7 +392,7 @@ class DispatchShipmentResponse(_message.Message):
 Global___DispatchShipmentResponse: _TypeAlias = DispatchShipmentResponse  # noqa: Y015
 
 @_typing.final
-class Book(_message.Message):
+class BookShipment(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ADDRESS_FIELD_NUMBER: _builtins.int
@@ -412,7 +412,7 @@ class Book(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Book: _TypeAlias = Book  # noqa: Y015
+Global___BookShipment: _TypeAlias = BookShipment  # noqa: Y015
 
 @_typing.final
 class Cancel(_message.Message):
@@ -457,7 +457,7 @@ class Command(_message.Message):
     @_builtins.property
     def context(self) -> _participant_pb2.CommandContext: ...
     @_builtins.property
-    def book(self) -> Global___Book: ...
+    def book(self) -> Global___BookShipment: ...
     @_builtins.property
     def cancel(self) -> Global___Cancel: ...
     @_builtins.property
@@ -466,7 +466,7 @@ class Command(_message.Message):
         self,
         *,
         context: _participant_pb2.CommandContext | None = ...,
-        book: Global___Book | None = ...,
+        book: Global___BookShipment | None = ...,
         cancel: Global___Cancel | None = ...,
         confirm: Global___ConfirmBooking | None = ...,
     ) -> None: ...

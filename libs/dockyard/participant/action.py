@@ -1,0 +1,67 @@
+"""The contract of an action, shared by the service that performs it and the coordinators that call it."""
+
+import re
+from typing import Any, Generic, TypeVar, overload
+
+from dockyard.payloads import Codec
+
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+
+# Names become step names, which must not contain dots or colons.
+NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,64}")
+
+
+class Action(Generic[RequestT, ResultT]):
+    """The contract of an operation that a service performs as one step of a distributed transaction.
+
+    Declare it in a module that both sides import. The participant implements it with `Service.action`, and a
+    coordinator calls it with `Saga.step`. The same contract serves sagas, TCC and two-phase commit::
+
+        RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
+
+    Args:
+        participant: The name of the service that performs the action. A coordinator finds its address under this name
+            in `ServiceSettings.peers`.
+        name: The name of the action, unique within the participant. It is stored in idempotency records and saga logs,
+            so do not change it while transactions are in flight.
+        request: The type of the request: a protobuf message, Pydantic model, dataclass or msgspec struct.
+        result: The type of the result, with the same choices. By default the action returns None.
+        resource: The noun in the step names of TCC and two-phase commit, such as `room` in `hold-room`. Defaults to
+            `name`.
+
+    Attributes:
+        request_codec: Converts requests to and from bytes and JSON.
+        result_codec: Converts results to and from bytes and JSON.
+
+    Raises:
+        ValueError: If a name is not 1 to 64 letters, digits, hyphens and underscores.
+    """
+
+    @overload
+    def __init__(
+        self, participant: str, name: str, *, request: type[RequestT], result: type[ResultT], resource: str = ""
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self: "Action[RequestT, None]", participant: str, name: str, *, request: type[RequestT], resource: str = ""
+    ) -> None: ...
+
+    def __init__(
+        self, participant: str, name: str, *, request: type[RequestT], result: Any = None, resource: str = ""
+    ) -> None:
+        self.participant = _validate_name("participant", participant)
+        self.name = _validate_name("name", name)
+        self.resource = _validate_name("resource", resource or name)
+        self.request_codec: Codec[RequestT] = Codec(request)
+        self.result_codec: Codec[ResultT] = Codec(result)
+
+    def __repr__(self) -> str:
+        return f"Action({self.participant!r}, {self.name!r})"
+
+
+def _validate_name(argument: str, value: str) -> str:
+    if not NAME_PATTERN.fullmatch(value):
+        raise ValueError(f"an action's {argument} must be 1 to 64 letters, digits, - and _, not {value!r}")
+    return value
