@@ -2,13 +2,11 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
 
 from google.protobuf.message import Message
 
 from dockyard.choreography.event_mapping import get_order_id
 from dockyard.messaging.event_envelopes import OutgoingEvent
-from dockyard.messaging.outbox import to_insert_params
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.stream_partitioning import stream_for
 from inventory import choreography as inventory
@@ -54,15 +52,3 @@ async def publish(redis_url: str, *events: OutgoingEvent) -> None:
             await broker.publish({stream: (info.last if info else 0, [event])})
     finally:
         await broker.close()
-
-
-async def insert_into_outbox(connection: Any, event: OutgoingEvent) -> None:
-    """Insert an event into a service's outbox over an asyncpg connection, for its relay to publish."""
-    values = [column[0] for column in to_insert_params([event]).values()]
-    await connection.execute(
-        """
-        INSERT INTO outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
-        """,
-        *values,
-    )

@@ -6,6 +6,7 @@ from .errors import InvalidRequestError as InvalidRequestError
 from .errors import NotFoundError as NotFoundError
 from .errors import RejectedError as RejectedError
 from .errors import UnavailableError as UnavailableError
+from .messaging.topics import Topic as Topic
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .service.service import Resource as Resource
 from .service.service import Service as Service

@@ -7,7 +7,10 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
+from dockyard.messaging.publisher import Publisher
+from dockyard.messaging.topics import Topic
 from dockyard.participant.barrier import ExecutionMode
+from dockyard.telemetry.tracing import current_traceparent
 
 
 class Transaction:
@@ -26,12 +29,18 @@ class Transaction:
     """
 
     def __init__(
-        self, unit: UnitOfWork, transaction_id: str = "", step: str = "", mode: ExecutionMode = ExecutionMode.IMMEDIATE
+        self,
+        unit: UnitOfWork,
+        transaction_id: str = "",
+        step: str = "",
+        mode: ExecutionMode = ExecutionMode.IMMEDIATE,
+        traceparent: str = "",
     ) -> None:
         self.unit = unit
         self.id = transaction_id
         self.step = step
         self.mode = mode
+        self._traceparent = traceparent
 
     @property
     def session(self) -> AsyncSession:
@@ -47,6 +56,28 @@ class Transaction:
     def now(self) -> datetime:
         """The current time in UTC."""
         return self.unit.context.clock.now()
+
+    @property
+    def traceparent(self) -> str:
+        """The W3C trace context of the request or event that is being handled, also within a batch."""
+        return self._traceparent or current_traceparent()
+
+    def publish(self, topic: Topic, event: object, *, key: str | None = None, lazy: bool = False) -> None:
+        """Publish an event if and only if this transaction commits (transactional outbox).
+
+        Args:
+            topic: A topic that was passed to `Service.publishes`.
+            event: An instance of one of the topic's event types.
+            key: The ordering key, such as the id of the changed entity. Defaults to `id`. Subscribers receive the
+                events of one key in commit order, provided that each transaction updates or locks a row of that key.
+            lazy: Let the event wait for up to 250 ms, so that it is sent and consumed in a larger batch. This saves CPU
+                when nothing waits for the event.
+
+        Raises:
+            ValueError: If the topic or the event type is not declared, or the key is empty.
+        """
+        publisher = self.unit.context.get(Publisher)
+        publisher.add(self.unit, topic, event, self.id if key is None else key, self.traceparent, lazy=lazy)
 
     def new_id(self, prefix: str) -> str:
         """Return a unique id that sorts by creation time, such as `trip_0192f3c1a5b37cde8f0123456789abcd`."""

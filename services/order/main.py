@@ -14,7 +14,7 @@ from dockyard.db.migrate import check_schema
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder
 from dockyard.grpc.server import create_server
 from dockyard.http.app import create_admin_app, create_app
-from dockyard.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
 from dockyard.messaging.dead_letters_http import dead_letter_router
 from dockyard.messaging.redis_streams import RedisStreamsBroker
@@ -69,6 +69,7 @@ from shop.order.v1 import (
     projections_pb2,
     projections_pb2_grpc,
 )
+from shop.topics import TOPICS
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 RATE_LIMIT_WINDOW_SECONDS = 10
@@ -138,7 +139,7 @@ async def build(
             broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
             stack.push_async_callback(broker.close)
             await broker.check()
-            relay = OutboxRelay(database, broker, "order", clock, lambda: core.membership.is_leader("relay"))
+            relay = OutboxRelay(database, broker, "order", TOPICS, clock, lambda: core.membership.is_leader("relay"))
             commit_listeners.append(build_relay_listener(relay))
             tasks += [relay.run, *build_consumers(core, broker)]
             rate_limiter = await stack.enter_async_context(
@@ -187,7 +188,7 @@ class OrderApiBuilder:
         self._admin_actions = PostgresAdminActionService(
             database, self._admin_queries, core.uow_factory, coordinators.executor, participant_states, clock
         )
-        self._dead_letters = PostgresDeadLetterAdmin(database)
+        self._dead_letters = DeadLetterAdmin(database)
         self._rebuild = ProjectionRebuilder(settings.database_url, PROJECTION_NAME, apply_events, clock)
 
     def build_components(self, tasks: Sequence[BackgroundTask]) -> ServiceComponents:
@@ -196,7 +197,7 @@ class OrderApiBuilder:
         admin_routes = [
             http_admin.create_router(self._admin_queries, self._admin_actions),
             http_projections.create_router(self._rebuild),
-            dead_letter_router(self._dead_letters),
+            dead_letter_router(lambda: self._dead_letters),
         ]
         return ServiceComponents(
             app=self._create_app(readiness_checks),

@@ -45,6 +45,7 @@ from order.entrypoints.event_handlers import (
 )
 from order.handlers import OrderCommand, OrderCommandHandlers, OrderWriteResult, PlaceOrderRequest
 from order.saga import CHECKOUT_SAGAS, INPUT_TYPES, SAGAS
+from shop.topics import CATALOGUE, CHECKOUTS, SHIPMENTS
 
 CommitListener = Callable[[CommittedChanges], None]
 
@@ -296,16 +297,17 @@ def build_consumers(core: OrderCoreComponents, broker: RedisStreamsBroker) -> li
     """Build the background tasks that consume catalogue, shipment and checkout events."""
     database, clock, uow_factory, inbox = core.database, core.clock, core.uow_factory, core.safeguards.inbox
     catalogue = Consumer(
-        database, broker, "order-catalogue", ProductEventHandler(uow_factory).apply, clock, inbox_factory=inbox
+        database, broker, CATALOGUE, "order", ProductEventHandler(uow_factory).apply, clock, inbox_factory=inbox
     )
     shipments = Consumer(
-        database, broker, "order-shipments", ShipmentEventHandler(uow_factory).apply, clock, inbox_factory=inbox
+        database, broker, SHIPMENTS, "order", ShipmentEventHandler(uow_factory).apply, clock, inbox_factory=inbox
     )
     handler = CheckoutEventHandler(uow_factory, clock)
     checkouts = Consumer(
         database,
         broker,
-        "order-checkouts",
+        CHECKOUTS,
+        "order",
         handler.apply,
         clock,
         accepts=lambda delivery: delivery.type in CHECKOUT_EVENT_TYPES,

@@ -15,7 +15,7 @@ from tests.fakes.broker import MemoryBroker
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-STREAM, OTHER = "orders:order:0", "orders:order:1"
+STREAM, OTHER = "trips:trips:0", "trips:trips:1"
 AT = datetime(2026, 1, 31, 12, tzinfo=UTC)
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
@@ -35,7 +35,7 @@ async def broker(request: pytest.FixtureRequest, clean_redis: str) -> AsyncItera
 
 
 def events(*ids: str) -> list[OutgoingEvent]:
-    return [OutgoingEvent(id_, "orders", "Test", "/services/order", "ord_1", AT, TRACEPARENT, b"\0\xff") for id_ in ids]
+    return [OutgoingEvent(id_, "trips", "Test", "/services/trips", "trip_1", AT, TRACEPARENT, b"\0\xff") for id_ in ids]
 
 
 async def read(broker: BrokerUnderTest, after: int = 0, count: int = 100) -> list[tuple[int, str]]:
@@ -46,8 +46,8 @@ async def test_an_event_arrives_as_it_was_added(broker: BrokerUnderTest) -> None
     await broker.reset_stream(STREAM, "w", 0)
     assert await broker.publish({STREAM: (0, events("a"))}) == {STREAM: 1}
     (delivery,) = await broker.read({STREAM: 0, OTHER: 0}, 10, 0)
-    assert (delivery.id, delivery.topic, delivery.type, delivery.source) == ("a", "orders", "Test", "/services/order")
-    assert (delivery.subject, delivery.time, delivery.traceparent) == ("ord_1", AT.isoformat(), TRACEPARENT)
+    assert (delivery.id, delivery.topic, delivery.type, delivery.source) == ("a", "trips", "Test", "/services/trips")
+    assert (delivery.subject, delivery.time, delivery.traceparent) == ("trip_1", AT.isoformat(), TRACEPARENT)
     assert (delivery.data, delivery.stream, delivery.number) == (b"\0\xff", STREAM, 1)
 
 

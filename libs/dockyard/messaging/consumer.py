@@ -6,7 +6,6 @@ individually: offsets are committed to the broker periodically, so that old even
 """
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
@@ -19,7 +18,7 @@ from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
 from dockyard.messaging.redelivery import AfterCommit, MessageHandler, RedeliveryWorker
 from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.stream_partitioning import subscribed_streams, topic_of
-from dockyard.messaging.topics import subscribed_topics
+from dockyard.messaging.topics import Topic
 from dockyard.messaging.tracing import process_spans
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import declare, failpoint
@@ -27,7 +26,7 @@ from dockyard.runtime.retry_loop import retry_forever
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 
-# Maximum number of messages per stream in one transaction. A group reads up to sixteen streams.
+# Maximum number of messages per stream in one transaction.
 BATCH_SIZE_MAX = 50
 # Timeout of a blocking read. The read returns as soon as a message arrives.
 READ_TIMEOUT_SECONDS = 10.0
@@ -59,7 +58,8 @@ class Consumer:
     Args:
         database: The database that holds the inbox and the handler's tables.
         broker: The broker to read from.
-        group: Name of the consumer group, as declared in `dockyard.messaging.topics`.
+        topic: The topic to read.
+        subscriber: The name of the consuming service, which the topic must declare.
         apply: The handler. It runs inside the transaction that advances the offsets.
         clock: The clock for intervals and backoff.
         accepts: A filter. Events for which it returns False are skipped.
@@ -70,21 +70,22 @@ class Consumer:
         self,
         database: Database,
         broker: BrokerSubscriber,
-        group: str,
+        topic: Topic,
+        subscriber: str,
         apply: MessageHandler,
         clock: Clock,
         *,
         accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
         inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
     ) -> None:
+        group = topic.consumer_group(subscriber)
         declare(*consumer_failpoints(group))
         self.task_name = f"Consumer {group}"
         self._database = database
         self._broker = broker
         self._group = group
-        self._streams = subscribed_streams(group)
-        for topic in subscribed_topics(group):
-            metrics.EVENTS_CONSUMED.labels(group, topic)
+        self._streams = subscribed_streams(topic)
+        self._consumed = metrics.EVENTS_CONSUMED.labels(group, topic.name)
         self._apply = apply
         self._clock = clock
         self._accepts = accepts
@@ -230,8 +231,7 @@ class Consumer:
         return partial(self._on_committed, deliveries, await self._apply(connection, deliveries))
 
     def _on_committed(self, deliveries: Sequence[DeliveredEvent], after_commit: AfterCommit | None) -> None:
-        for topic, count in Counter(delivery.topic for delivery in deliveries).items():
-            metrics.EVENTS_CONSUMED.labels(self._group, topic).inc(count)
+        self._consumed.inc(len(deliveries))
         if after_commit is not None:
             after_commit()
 

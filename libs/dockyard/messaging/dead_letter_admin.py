@@ -60,8 +60,8 @@ SELECT_ACTIONS = text(
 ID_MAX = 2**63 - 1
 
 
-class PostgresDeadLetterAdmin:
-    """The operator's actions on one service's failed messages (list, retry, skip), stored in PostgreSQL."""
+class DeadLetterAdmin:
+    """The operator's actions on one service's failed messages (list, retry, skip)."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -78,11 +78,20 @@ class PostgresDeadLetterAdmin:
         return [DeadLetterAuditEntry(*row) for row in await self._fetch_rows(SELECT_ACTIONS, params)]
 
     async def retry(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
-        """Requeue a dead letter with its failure count reset, and record the operator's action."""
+        """Requeue a dead letter with its failure count reset, and record the operator's action.
+
+        Raises:
+            NotFoundError: If there is no dead letter with this id.
+        """
         return await self._apply_action(RETRY, "retry", message_id, audit_info)
 
     async def skip(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
-        """Remove a dead letter from the queue without applying it, and record the operator's action."""
+        """Remove a dead letter from the queue without applying it, and record the operator's action.
+
+        Raises:
+            NotFoundError: If there is no dead letter with this id.
+            InvalidRequestError: If `audit_info` has no evidence.
+        """
         if not audit_info.evidence.strip():
             raise InvalidRequestError("evidence is required to skip a message: explain why no data is lost")
         return await self._apply_action(SKIP, "skip", message_id, audit_info)

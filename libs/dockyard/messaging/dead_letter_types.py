@@ -1,13 +1,11 @@
-"""The admin interface for inspecting, retrying and skipping a service's dead letters (failed broker messages).
+"""The data types for inspecting, retrying and skipping a service's dead letters (failed broker messages).
 
 A deferred message has been consumed but not yet applied. A dead letter is a deferred message that is no longer retried
 automatically and needs an operator. See docs/patterns.md.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Protocol
 
 from dockyard.errors import InvalidRequestError
 from dockyard.validation import validate_field
@@ -77,44 +75,6 @@ class OperatorAuditInfo:
         validate_field("justification", self.justification)
         if self.evidence:
             validate_field("evidence", self.evidence)
-
-
-class DeadLetterAdmin(Protocol):
-    """The operations with which an operator lists, retries and skips a service's dead letters."""
-
-    async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
-        """Return a page of the broker messages that await a retry or are dead-lettered, oldest first.
-
-        Args:
-            state: The state to filter by, or "" for both.
-            limit: The page size.
-            after: The id of the last message of the previous page, or "" for the first page.
-        """
-        ...
-
-    async def retry(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
-        """Schedule a dead letter for another attempt, and return the audit log entry.
-
-        Raises:
-            NotFoundError: If there is no dead letter with this id.
-        """
-        ...
-
-    async def skip(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
-        """Discard a dead letter without applying it, and return the audit log entry.
-
-        Raises:
-            NotFoundError: If there is no dead letter with this id.
-            InvalidRequestError: If `audit_info` has no evidence.
-        """
-        ...
-
-    async def list_actions(self, limit: int, before: str) -> Sequence[DeadLetterAuditEntry]:
-        """Return a page of the audit log of operators' retries and skips of dead letters, newest first.
-
-        `before` is the id of the last action of the previous page, or "" for the first page.
-        """
-        ...
 
 
 def is_numeric_id(text: str) -> bool:

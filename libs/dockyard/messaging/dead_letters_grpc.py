@@ -7,7 +7,8 @@ import grpc
 
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.page_tokens import decode_page_token, encode_page_token, resolve_page_size
-from dockyard.messaging.dead_letter_types import DeadLetterAdmin, OperatorAuditInfo, is_numeric_id, validate_state
+from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
+from dockyard.messaging.dead_letter_types import OperatorAuditInfo, is_numeric_id, validate_state
 from dockyard.v1 import messages_pb2, messages_pb2_grpc
 
 MESSAGE_SERVICE = messages_pb2.DESCRIPTOR.services_by_name["MessageService"].full_name

@@ -1,5 +1,6 @@
 """The REST admin API for listing, retrying and skipping dead letters. Services share these routes."""
 
+from collections.abc import Callable
 from datetime import datetime
 from typing import Annotated, Literal
 
@@ -15,10 +16,10 @@ from dockyard.http.json_bodies import (
     optional_field_constraints,
 )
 from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
+from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letter_types import (
     DEAD_LETTERED,
     DEFERRED,
-    DeadLetterAdmin,
     OperatorAuditInfo,
     is_numeric_id,
     validate_state,
@@ -119,7 +120,7 @@ class DeadLetterAuditPageOut(ResponseBody):
     next_page_token: str
 
 
-def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
+def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
     """Create the admin routes under `/v1/messages` that list, retry and skip dead letters."""
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute)
 
@@ -130,7 +131,7 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
         page_token: PageToken = "",
     ) -> DeferredMessagePageOut:
         """List the broker messages that the service has received but not yet applied, oldest first."""
-        items = await admin.list_messages(
+        items = await get_admin().list_messages(
             validate_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_numeric_id)
         )
         after = items[-1].message_id if len(items) == page_size else ""
@@ -143,7 +144,7 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
         page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
     ) -> DeadLetterAuditPageOut:
         """List the operators' retries and skips of dead letters, newest first."""
-        items = await admin.list_actions(
+        items = await get_admin().list_actions(
             page_size, decode_page_token(page_token, "message-actions", is_key=is_numeric_id)
         )
         before = items[-1].action_id if len(items) == page_size else ""
@@ -156,14 +157,14 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
     async def retry_message(message_id: MessageId, body: RetryDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Retry a dead letter. Once it is applied, the messages queued behind it are processed."""
         return DeadLetterAuditEntryOut.model_validate(
-            await admin.retry(message_id, OperatorAuditInfo(body.operator, body.justification))
+            await get_admin().retry(message_id, OperatorAuditInfo(body.operator, body.justification))
         )
 
     @routes.post("/{message_id}/skip")
     async def skip_message(message_id: MessageId, body: SkipDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Discard a dead letter without applying it. The audit log keeps the message and the evidence."""
         return DeadLetterAuditEntryOut.model_validate(
-            await admin.skip(message_id, OperatorAuditInfo(body.operator, body.justification, body.evidence))
+            await get_admin().skip(message_id, OperatorAuditInfo(body.operator, body.justification, body.evidence))
         )
 
     return routes

@@ -1,4 +1,4 @@
-"""Event envelopes in CloudEvents 1.0 binary mode: context attributes alongside a protobuf payload."""
+"""Event envelopes in CloudEvents 1.0 binary mode: context attributes alongside a serialized payload."""
 
 from datetime import datetime
 
@@ -9,8 +9,8 @@ from opentelemetry.trace import INVALID_SPAN, Span
 class OutgoingEvent(msgspec.Struct, frozen=True):
     """An event that a service adds to its outbox for publication to the message broker.
 
-    `subject` is the ordering key: events with the same subject are delivered in order. `type` is the full name of the
-    protobuf message serialized in `data`.
+    `subject` is the ordering key: events with the same subject are delivered in order. `type` is the name of the event
+    type that is serialized in `data`.
     """
 
     id: str

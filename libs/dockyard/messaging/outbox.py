@@ -33,7 +33,7 @@ class Outbox:
     """The transactional outbox writer, which inserts events in the caller's database transaction.
 
     Events with the same subject (ordering key) are published in commit order, provided that each transaction locks a
-    row of that subject (such as its event stream, product, shipment or idempotency record) before it adds events. The
+    row of that subject (such as its event stream, business record or idempotency record) before it adds events. The
     lock makes the outbox sequence agree with the commit order. A rejection that reads no row needs no lock, because it
     does not depend on other transactions.
 

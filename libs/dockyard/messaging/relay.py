@@ -1,8 +1,8 @@
 """The transactional outbox relay, which numbers committed events and publishes them to the broker in order.
 
 The outbox table is the source of truth. Each stream's events are numbered without gaps, so the relay can detect that
-the broker has lost events and publish the stream again. An event is purged only after every consumer group has read it;
-the groups are declared in `libs/dockyard/messaging/topics.py`. See docs/patterns.md.
+the broker has lost events and publish the stream again. An event is purged only after every subscriber that its topic
+declares has read it. See docs/patterns.md.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from dockyard.errors import DockyardError
 from dockyard.messaging.broker import BrokerPublisher, BrokerStreamInfo
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.stream_partitioning import published_streams, topic_of
-from dockyard.messaging.topics import published_topics
+from dockyard.messaging.topics import Topic
 from dockyard.messaging.tracing import start_publish_span
 from dockyard.runtime import lag_registry
 from dockyard.runtime.clock import Clock
@@ -161,15 +161,16 @@ class OutboxRelay:
         database: Database,
         broker: BrokerPublisher,
         source: str,
+        topics: Sequence[Topic],
         clock: Clock,
         is_leader: Callable[[], bool] = lambda: True,
     ) -> None:
         self._database = database
         self._broker = broker
         self._source = source
-        self._groups_by_stream = published_streams(source)
-        for topic in published_topics(source):
-            metrics.EVENTS_PUBLISHED.labels(topic)
+        self._groups_by_stream = published_streams(source, topics)
+        for stream in self._groups_by_stream:
+            metrics.EVENTS_PUBLISHED.labels(topic_of(stream))
         metrics.PURGED_ROWS.labels("outbox")
         self._clock = clock
         self._is_leader = is_leader
@@ -277,7 +278,7 @@ class OutboxRelay:
         # A group without a committed offset is at 0.
         offsets = {group: info.group_offsets.get(group, 0) for group in self._groups_by_stream[stream]}
         self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
-        return info.last, max(state.consumed_up_to, min(*offsets.values(), info.last))
+        return info.last, max(state.consumed_up_to, min([*offsets.values(), info.last]))
 
     async def _report_lag(self) -> None:
         """Report the lag of the outbox and of each consumer group, even while the broker is down."""

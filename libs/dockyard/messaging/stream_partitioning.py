@@ -5,9 +5,9 @@ events with the same topic and subject stay in order.
 """
 
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from dockyard.messaging.topics import TOPICS, published_topics, subscribed_topics
+from dockyard.messaging.topics import Topic
 
 # Streams per topic and publisher. Each is numbered and read independently, so a gap in one does not block the others.
 PARTITIONS = 4
@@ -18,9 +18,7 @@ def stream_for(topic: str, source: str, subject: str) -> str:
 
     `source` is a service name, or a CloudEvents source path that ends in one.
     """
-    service = source.rpartition("/")[2]
-    assert service in TOPICS[topic].sources, f"{service} does not publish {topic}"
-    return _stream_name(topic, service, zlib.crc32(subject.encode()) % PARTITIONS)
+    return _stream_name(topic, source.rpartition("/")[2], zlib.crc32(subject.encode()) % PARTITIONS)
 
 
 def topic_of(stream: str) -> str:
@@ -28,32 +26,24 @@ def topic_of(stream: str) -> str:
     return stream.partition(":")[0]
 
 
-def published_streams(source: str) -> Mapping[str, Sequence[str]]:
-    """Map each broker stream that a service publishes to the consumer groups that read that stream."""
-    streams = {
-        stream: TOPICS[topic].consumer_groups
-        for topic in published_topics(source)
-        for stream in _partition_streams(topic, source)
+def published_streams(publisher: str, topics: Iterable[Topic]) -> Mapping[str, Sequence[str]]:
+    """Map each broker stream that a service publishes among `topics` to the consumer groups that read that stream."""
+    return {
+        stream: [topic.consumer_group(subscriber) for subscriber in topic.subscribers]
+        for topic in topics
+        if publisher in topic.publishers
+        for stream in _partition_streams(topic, publisher)
     }
-    assert streams, f"{source} publishes nothing"
-    return streams
 
 
-def subscribed_streams(group: str) -> Sequence[str]:
-    """Return the names of all broker streams that a consumer group reads."""
-    streams = [
-        stream
-        for topic in subscribed_topics(group)
-        for source in TOPICS[topic].sources
-        for stream in _partition_streams(topic, source)
-    ]
-    assert streams, f"{group} reads nothing"
-    return streams
+def subscribed_streams(topic: Topic) -> Sequence[str]:
+    """Return the names of all broker streams that a subscriber of the topic reads."""
+    return [stream for publisher in topic.publishers for stream in _partition_streams(topic, publisher)]
 
 
-def _partition_streams(topic: str, source: str) -> Sequence[str]:
-    return [_stream_name(topic, source, partition) for partition in range(PARTITIONS)]
+def _partition_streams(topic: Topic, publisher: str) -> Sequence[str]:
+    return [_stream_name(topic.name, publisher, partition) for partition in range(PARTITIONS)]
 
 
-def _stream_name(topic: str, source: str, partition: int) -> str:
-    return f"{topic}:{source}:{partition}"
+def _stream_name(topic: str, publisher: str, partition: int) -> str:
+    return f"{topic}:{publisher}:{partition}"

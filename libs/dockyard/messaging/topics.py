@@ -1,38 +1,76 @@
-"""The registry of messaging topics, with the services that publish each and the groups that consume it.
+"""The declaration of a topic: its event types, and the services that publish and consume them."""
 
-An event is retained until every consumer group listed here has read it, even if that group has never run.
-"""
+import re
+from collections.abc import Collection
+from typing import Any
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dockyard.payloads import Codec, codec_for
 
-from dockyard.topology import MESSAGING_SERVICES
+# The name becomes part of stream names, in which ":" is the separator.
+_NAME = re.compile(r"[a-z][a-z0-9._-]*")
 
 
-@dataclass(frozen=True, slots=True)
 class Topic:
-    """The declaration of a messaging topic: its publishing services and its consumer groups."""
+    """A named channel of events, declared once in a module that its publishers and subscribers both import.
 
-    sources: tuple[str, ...]
-    consumer_groups: tuple[str, ...]
+    An event stays in its publisher's outbox until every declared subscriber has read it, even a subscriber that has
+    never run. Remove a retired service from ``subscribers``, or the outbox grows without limit.
 
+    Example:
+        >>> TRIPS = Topic("trips", events=[TripConfirmed], publishers=["trips"], subscribers=["hotels"])
 
-TOPICS: Mapping[str, Topic] = {
-    "catalogue": Topic(sources=("inventory",), consumer_groups=("order-catalogue",)),
-    "shipments": Topic(sources=("shipping",), consumer_groups=("order-shipments",)),
-    "orders": Topic(sources=("order",), consumer_groups=("inventory-checkouts", "shipping-orders")),
-    "checkouts": Topic(
-        sources=MESSAGING_SERVICES,
-        consumer_groups=tuple(f"{service}-checkouts" for service in MESSAGING_SERVICES),
-    ),
-}
+    Args:
+        name: Lower-case letters, digits, ``.``, ``_`` and ``-``, starting with a letter.
+        events: The event types: protobuf messages, Pydantic models, dataclasses or msgspec structs. An event is
+            identified by the full name of its protobuf message or by its class name, so do not rename a type that is
+            in use. A subscriber skips the types that it does not know.
+        publishers: The names of the services that may publish to the topic.
+        subscribers: The names of the services that consume the topic. If there are none, events are purged as soon as
+            they have been published.
 
+    Raises:
+        ValueError: If the name is invalid, there is no publisher, or two event types have the same name.
+    """
 
-def published_topics(source: str) -> Sequence[str]:
-    """Return the names of the topics that a service publishes to."""
-    return [name for name, topic in TOPICS.items() if source in topic.sources]
+    def __init__(
+        self, name: str, *, events: Collection[type], publishers: Collection[str], subscribers: Collection[str]
+    ) -> None:
+        if not _NAME.fullmatch(name):
+            raise ValueError(f"the topic name {name!r} is invalid; use lower-case letters, digits, '.', '_' and '-'")
+        if isinstance(publishers, str) or isinstance(subscribers, str) or not publishers:
+            raise ValueError(f"topic {name!r} needs a non-empty list of publishers and a list of subscribers")
+        self.name = name
+        self.events = tuple(events)
+        self.publishers = tuple(publishers)
+        self.subscribers = tuple(subscribers)
+        self._codecs: dict[type, Codec[Any]] = {event_type: codec_for(event_type) for event_type in events}
+        if len({codec.name for codec in self._codecs.values()}) < len(self.events):
+            raise ValueError(f"topic {name!r} has two event types with the same name; rename one")
 
+    def __repr__(self) -> str:
+        return f"Topic({self.name!r})"
 
-def subscribed_topics(group: str) -> Sequence[str]:
-    """Return the names of the topics that a consumer group subscribes to."""
-    return [name for name, topic in TOPICS.items() if group in topic.consumer_groups]
+    def codec(self, event_type: type) -> Codec[Any]:
+        """Return the codec that names and serializes one of the topic's event types.
+
+        Raises:
+            ValueError: If the topic does not declare the type.
+        """
+        if event_type not in self._codecs:
+            raise ValueError(f"topic {self.name!r} does not declare {event_type.__name__}; add it to `events`")
+        return self._codecs[event_type]
+
+    def consumer_group(self, subscriber: str) -> str:
+        """Return the name of the consumer group in which a service's replicas read the topic: ``<service>-<topic>``.
+
+        Metrics and dead letters carry this name.
+
+        Raises:
+            ValueError: If the service is not a declared subscriber.
+        """
+        if subscriber not in self.subscribers:
+            raise ValueError(
+                f"service {subscriber!r} is not a subscriber of topic {self.name!r}; add it to `subscribers`, "
+                "so that the publishers retain events until it has read them"
+            )
+        return f"{subscriber}-{self.name}"

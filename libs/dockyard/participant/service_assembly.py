@@ -24,7 +24,7 @@ from dockyard.errors import DockyardError
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import Router, create_admin_app, create_app
 from dockyard.messaging.consumer import Consumer
-from dockyard.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
 from dockyard.messaging.dead_letters_http import dead_letter_router
 from dockyard.messaging.event_envelopes import DeliveredEvent
@@ -55,6 +55,7 @@ from dockyard.runtime.failpoints import declare
 from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ParticipantSettings
 from dockyard.service.serve import BackgroundTask, ServiceComponents, ServiceDefinition
+from shop.topics import TOPICS
 
 S = TypeVar("S", bound=ParticipantSettings)
 U = TypeVar("U", bound=PostgresUnitOfWork)
@@ -176,11 +177,6 @@ class ParticipantResources(Generic[S]):
 class EventHandler(Protocol):
     """The interface of a participant's handler for the events that other services publish."""
 
-    @property
-    def group(self) -> str:
-        """The name of the consumer group in which the handler receives events."""
-        ...
-
     def should_handle(self, delivery: DeliveredEvent) -> bool:
         """Return whether the event handler should process a delivered event, or else let the consumer skip it."""
         ...
@@ -226,7 +222,7 @@ class ParticipantComponents(Protocol):
 
     @property
     def event_handlers(self) -> Sequence[EventHandler]:
-        """The participant's event handlers, each of which gets its own consumer."""
+        """The participant's event handlers."""
         ...
 
 
@@ -279,7 +275,7 @@ class ParticipantDefinition(Generic[S, P]):
             clock = SystemClock()
             prepared = PreparedTransactionStore(database, self.name, short_lock_database)
             broker = await _open_broker(settings, exit_stack)
-            relay = OutboxRelay(database, broker, self.name, clock) if broker else None
+            relay = OutboxRelay(database, broker, self.name, TOPICS, clock) if broker else None
             wake_relay = relay.wake if relay else lambda: None
             resources = ParticipantResources(
                 self.name,
@@ -328,12 +324,12 @@ class ParticipantDefinition(Generic[S, P]):
     def _build_components(
         self, resources: ParticipantResources[S], service: P, background_tasks: Sequence[BackgroundTask]
     ) -> ServiceComponents:
-        dead_letters = PostgresDeadLetterAdmin(resources.database)
+        dead_letters = DeadLetterAdmin(resources.database)
         readiness_checks, connections = [resources.database.ping], resources.settings.grpc_connection_options
         servicer = self.servicer(service, resources.clock)
         return ServiceComponents(
             app=create_app(self.name, self.description, self.router(service.application), readiness_checks),
-            admin_app=create_admin_app(self.name, readiness_checks, [dead_letter_router(dead_letters)]),
+            admin_app=create_admin_app(self.name, readiness_checks, [dead_letter_router(lambda: dead_letters)]),
             grpc=create_server(
                 [self.grpc_service],
                 partial(self.add_servicer, servicer),
@@ -360,13 +356,21 @@ async def _open_broker(settings: ParticipantSettings, exit_stack: AsyncExitStack
 def _consumer_tasks(
     resources: ParticipantResources[S], broker: RedisStreamsBroker, handlers: Sequence[EventHandler]
 ) -> list[BackgroundTask]:
-    """Create one consumer task for each of the participant's event handlers."""
+    """Create one consumer task for each topic that the participant subscribes to."""
+
+    def accepts(delivery: DeliveredEvent) -> bool:
+        return any(handler.should_handle(delivery) for handler in handlers)
+
+    async def apply(connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit | None:
+        # No topic has events for two of a participant's handlers.
+        handler = next((handler for handler in handlers if any(map(handler.should_handle, deliveries))), None)
+        return await handler.apply(connection, deliveries) if handler else None
+
     database, clock, inbox = resources.database, resources.clock, resources.safeguards.inbox
     return [
-        Consumer(
-            database, broker, handler.group, handler.apply, clock, accepts=handler.should_handle, inbox_factory=inbox
-        ).run
-        for handler in handlers
+        Consumer(database, broker, topic, resources.name, apply, clock, accepts=accepts, inbox_factory=inbox).run
+        for topic in TOPICS
+        if resources.name in topic.subscribers
     ]
 
 

@@ -18,6 +18,18 @@ from dockyard.db.migrate import check_schema
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.http.json_bodies import StrictJsonRoute
+from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
+from dockyard.messaging.dead_letters_grpc import MESSAGE_SERVICE, DeadLetterServicer
+from dockyard.messaging.dead_letters_http import dead_letter_router
+from dockyard.messaging.service_messaging import ServiceMessaging
+from dockyard.messaging.subscriptions import (
+    BatchEventHandler,
+    EventHandler,
+    Subscription,
+    call_per_batch,
+    call_per_event,
+)
+from dockyard.messaging.topics import Topic
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_client import ResilientHttpClient
@@ -28,9 +40,12 @@ from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition
 from dockyard.transaction import Transaction
+from dockyard.v1.messages_pb2_grpc import add_MessageServiceServicer_to_server
 
 S = TypeVar("S", bound=ServiceSettings)
 T = TypeVar("T")
+HandlerT = TypeVar("HandlerT", bound=EventHandler)
+BatchHandlerT = TypeVar("BatchHandlerT", bound=BatchEventHandler)
 
 PARTICIPANT_SERVICE = "dockyard.v1.ParticipantService"
 
@@ -105,6 +120,9 @@ class Service(Generic[S]):
         self._resources: list[Resource[Any]] = []
         self._servicers: list[_Servicer] = []
         self._context: ServiceContext | None = None
+        self._messaging = ServiceMessaging(name)
+        self.resource(self._messaging.start)
+        self._serve_dead_letters()
         declare(*commit_failpoints(name))
 
     @property
@@ -157,6 +175,57 @@ class Service(Generic[S]):
         """Run a coroutine function on every replica until shutdown. It is restarted with backoff if it stops."""
         self.resource(lambda context: context.add_task(task))
         return task
+
+    def publishes(self, *topics: Topic) -> None:
+        """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.
+
+        Raises:
+            ValueError: If a topic does not list this service among its publishers.
+        """
+        for topic in topics:
+            self._messaging.add_published(topic)
+
+    def subscribe(
+        self, topic: Topic, event_type: type, *more_types: type, when: Callable[[Any], bool] | None = None
+    ) -> Callable[[HandlerT], HandlerT]:
+        """Declare a handler, `async def handle(tx, event)`, for some of a topic's event types.
+
+        Each event takes effect once, on one replica, and in order for its key, which is `tx.id`. If the handler raises,
+        the event is retried, and finally becomes a dead letter. See `dockyard.messaging`.
+
+        Args:
+            topic: The topic to consume.
+            event_type: The type of the events to handle. Several handlers of one type run in the order of their
+                declaration, and commit together.
+            *more_types: Further types for the same handler.
+            when: A filter. An event for which it returns False is skipped without a database transaction.
+
+        Raises:
+            ValueError: If the topic does not declare an event type, or this service as a subscriber.
+        """
+
+        def register(handler: HandlerT) -> HandlerT:
+            event_types = (event_type, *more_types)
+            self._messaging.add_subscription(Subscription(topic, event_types, call_per_event(handler), when))
+            return handler
+
+        return register
+
+    def subscribe_batch(
+        self, topic: Topic, event_type: type, *more_types: type, when: Callable[[Any], bool] | None = None
+    ) -> Callable[[BatchHandlerT], BatchHandlerT]:
+        """Like `subscribe`, but pass the events that arrive together in one call, so that one statement handles them.
+
+        The handler is `async def handle(batch)`. The batch is a non-empty sequence of `(tx, event)` pairs that share
+        one database transaction, with at most one event per key. If the handler raises, each event is retried alone.
+        """
+
+        def register(handler: BatchHandlerT) -> BatchHandlerT:
+            event_types = (event_type, *more_types)
+            self._messaging.add_subscription(Subscription(topic, event_types, call_per_batch(handler), when))
+            return handler
+
+        return register
 
     def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
@@ -268,6 +337,13 @@ class Service(Generic[S]):
             self.settings.grpc_connection_options,
             Priority.CRITICAL if admin else Priority.NORMAL,
             BATCH_REQUEST_BYTES_MAX if PARTICIPANT_SERVICE in names else REQUEST_BYTES_MAX,
+        )
+
+    def _serve_dead_letters(self) -> None:
+        admin = self.resource(lambda context: DeadLetterAdmin(context.database))
+        self.admin_app.include_router(dead_letter_router(admin))
+        self.add_servicer(
+            MESSAGE_SERVICE, lambda: DeadLetterServicer(admin()), add_MessageServiceServicer_to_server, admin=True
         )
 
     async def _check_database(self) -> None:

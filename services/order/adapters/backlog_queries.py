@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from dockyard.messaging.stream_partitioning import published_streams
+from shop.topics import CHECKOUTS, ORDERS
 
 # Lag is the longest time since an active saga was updated. A healthy checkout finishes within seconds.
 SAGA_BACKLOG = text(
@@ -53,8 +53,8 @@ LAG_SECONDS_MAX: Mapping[str, float] = {
     "checkouts": 8.0,
     "outbox": MESSAGE_LAG_SECONDS_MAX,
     **{
-        f"consumer {group}": MESSAGE_LAG_SECONDS_MAX
-        for groups in published_streams("order").values()
-        for group in groups
+        f"consumer {topic.consumer_group(subscriber)}": MESSAGE_LAG_SECONDS_MAX
+        for topic in (ORDERS, CHECKOUTS)
+        for subscriber in topic.subscribers
     },
 }

@@ -15,22 +15,22 @@ import redis
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import STREAM_PREFIX
 from dockyard.messaging.stream_partitioning import published_streams, stream_for
-from dockyard.messaging.topics import TOPICS
 from dockyard.runtime.clock import SystemClock
 from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import audit_databases
-from tests.checkout_event_helpers import insert_into_outbox
+from shop.topics import CHECKOUTS, ORDERS, TOPICS
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key
 from tests.forked_service import ForkedService
+from tests.outbox_writer import insert_into_outbox
 
 SAFE_COORDINATIONS = ("orchestrated", "choreographed", "tcc", "twophase")
 NAIVE = "naive"
 OUTCOME_TIMEOUT_SECONDS = 60.0
 SETTLE_TIMEOUT_SECONDS = 60.0
-ORDER_TOPICS = ("orders", "checkouts")
+ORDER_TOPICS = (ORDERS, CHECKOUTS)
 # Unpublished outbox events and deferred messages. Subjects blocked by a dead letter are excluded: they never progress.
 PENDING_MESSAGES_QUERY = """
     SELECT event_id FROM outbox WHERE number IS NULL
@@ -396,9 +396,9 @@ class CoordinationHarness:
         """Return the order's messages that are still in the broker, oldest first within each stream."""
         messages = []
         for topic in ORDER_TOPICS:
-            for source in TOPICS[topic].sources:
+            for source in topic.publishers:
                 entries: Any = self.redis.xrange(
-                    STREAM_PREFIX.format(self.platform.redis_namespace) + stream_for(topic, source, order_id)
+                    STREAM_PREFIX.format(self.platform.redis_namespace) + stream_for(topic.name, source, order_id)
                 )
                 messages += [fields for _, fields in entries if fields[b"subject"] == order_id.encode()]
         return messages
@@ -437,7 +437,7 @@ class CoordinationHarness:
         ]
         for source in MESSAGING_SERVICES:
             last_published = dict(self.rows(source, "SELECT stream, last_number FROM outbox_streams"))
-            for stream, groups in published_streams(source).items():
+            for stream, groups in published_streams(source, TOPICS).items():
                 last_number = last_published.get(stream, 0)
                 late = [group for group in groups if offsets.get((group, stream), 0) < last_number]
                 lagging += [

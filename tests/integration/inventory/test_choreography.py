@@ -152,4 +152,4 @@ async def test_service_consumes_order_and_checkout_topics(inventory: InventoryHa
         await until(lambda: inventory.rows("SELECT FROM deductions WHERE status = 'restocked'"))
     assert (await inventory.stock_levels("lamp"), await inventory.status("o3")) == ((9, 0, 1), "none")
     groups = await inventory.rows("SELECT DISTINCT consumer_group FROM inbox")
-    assert [row[0] for row in groups] == ["inventory-checkouts"]
+    assert {row[0] for row in groups} == {"inventory-checkouts", "inventory-orders"}

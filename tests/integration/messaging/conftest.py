@@ -1,13 +1,33 @@
 """Fixtures for messaging tests: a database with the outbox and inbox tables, and an empty broker."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 import asyncpg
+import pytest
 import pytest_asyncio
 
+from dockyard import Service, ServiceSettings
 from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from shipping.main import MIGRATIONS
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
+from tests.redis_namespace import NAMESPACE
+
+ServiceFactory = Callable[[str], Awaitable[tuple[Service[ServiceSettings], ServiceSettings]]]
+
+
+@pytest.fixture
+def new_service(make_database: DatabaseFactory, clean_redis: str) -> ServiceFactory:
+    """Provide a function that declares an empty service, and returns it with the settings for a new database."""
+
+    async def create(name: str) -> tuple[Service[ServiceSettings], ServiceSettings]:
+        url = await make_database(name, MIGRATIONS)
+        settings = ServiceSettings(
+            database_url=url, redis_url=clean_redis, redis_namespace=NAMESPACE, http_port=1, admin_http_port=1
+        )
+        return Service(name, migrations=MIGRATIONS), settings
+
+    return create
 
 
 @pytest_asyncio.fixture

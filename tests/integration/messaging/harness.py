@@ -19,16 +19,17 @@ from dockyard.messaging.redelivery import RedeliveryWorker
 from dockyard.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
 from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
 from dockyard.messaging.stream_partitioning import stream_for
+from dockyard.messaging.topics import Topic
 from dockyard.runtime.clock import Clock
 from tests.fakes.manual_clock import ManualClock
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PREFIX = STREAM_PREFIX.format(NAMESPACE)
-TOPIC, SOURCE = "orders", "/services/order"
-# Both groups consume the topic "orders".
-INVENTORY_GROUP, SHIPPING_GROUP = "inventory-checkouts", "shipping-orders"
-GROUPS = (INVENTORY_GROUP, SHIPPING_GROUP)
+TOPIC = Topic("trips", events=[], publishers=["trips"], subscribers=["hotels", "flights"])
+SOURCE = "/services/trips"
+HOTELS_GROUP, FLIGHTS_GROUP = "hotels-trips", "flights-trips"
+GROUPS = (HOTELS_GROUP, FLIGHTS_GROUP)
 
 EFFECTS_DDL = """
     CREATE TABLE effects (
@@ -48,8 +49,8 @@ class InstantSleepClock(ManualClock):
 
 
 def stream_key(subject: str) -> str:
-    """Return the key of the Redis stream that carries the events of one subject (ordering key, such as an order id)."""
-    return PREFIX + stream_for(TOPIC, SOURCE, subject)
+    """Return the key of the Redis stream that carries the events of one subject (ordering key, such as a trip id)."""
+    return PREFIX + stream_for(TOPIC.name, SOURCE, subject)
 
 
 class MessagingHarness:
@@ -67,8 +68,8 @@ class MessagingHarness:
         self.relay = self.new_relay()
         self.consumers = {group: self.new_consumer(group) for group in GROUPS}
 
-    def new_relay(self, clock: Clock | None = None) -> OutboxRelay:
-        return OutboxRelay(self.database, self.broker, "order", clock or self.clock)
+    def new_relay(self, clock: Clock | None = None, broker: RedisStreamsBroker | None = None) -> OutboxRelay:
+        return OutboxRelay(self.database, broker or self.broker, "trips", [TOPIC], clock or self.clock)
 
     def new_consumer(self, group: str, clock: Clock | None = None) -> Consumer:
         async def apply(connection: Connection, deliveries: Sequence[DeliveredEvent]) -> None:
@@ -79,7 +80,7 @@ class MessagingHarness:
                 values = {"consumer_group": group, "event_id": delivery.id, "subject": delivery.subject}
                 await connection.execute(INSERT_EFFECT, values)
 
-        return Consumer(self.database, self.broker, group, apply, clock or self.clock)
+        return Consumer(self.database, self.broker, TOPIC, group.removesuffix("-trips"), apply, clock or self.clock)
 
     async def send(self, *events: tuple[str, str]) -> None:
         """Add test events, each an (event id, ordering key) pair, to the outbox in one transaction."""
@@ -109,11 +110,11 @@ class MessagingHarness:
             await self.publish()
             await self.consume(*groups)
 
-    async def effects(self, group: str = INVENTORY_GROUP) -> list[str]:
+    async def effects(self, group: str = HOTELS_GROUP) -> list[str]:
         rows = await self.rows("SELECT event_id FROM effects WHERE consumer_group = $1 ORDER BY number", group)
         return [str(row[0]) for row in rows]
 
-    async def effects_on(self, subject: str, group: str = INVENTORY_GROUP) -> list[str]:
+    async def effects_on(self, subject: str, group: str = HOTELS_GROUP) -> list[str]:
         query = "SELECT event_id FROM effects WHERE consumer_group = $1 AND subject = $2 ORDER BY number"
         return [str(row[0]) for row in await self.rows(query, group, subject)]
 
@@ -143,10 +144,10 @@ async def run_until_idle(step: Callable[[], Awaitable[int]]) -> None:
 
 
 def make_event(id_: str, subject: str) -> OutgoingEvent:
-    return OutgoingEvent(id_, TOPIC, "Test", SOURCE, subject, datetime(2026, 1, 31, tzinfo=UTC), "", b"data")
+    return OutgoingEvent(id_, TOPIC.name, "Test", SOURCE, subject, datetime(2026, 1, 31, tzinfo=UTC), "", b"data")
 
 
-def numbered_events(count: int, subject: str = "ord_1", after: int = 0) -> list[tuple[str, str]]:
+def numbered_events(count: int, subject: str = "trip_1", after: int = 0) -> list[tuple[str, str]]:
     """Return `count` test events as (event id, ordering key) pairs, with the ids e01, e02 and so on."""
     return [(f"e{number:02}", subject) for number in range(after + 1, after + count + 1)]
 

@@ -12,7 +12,7 @@ from dockyard.errors import UnavailableError
 from dockyard.messaging.redis_streams import METADATA_PREFIX
 from tests.integration.messaging.harness import (
     GROUPS,
-    INVENTORY_GROUP,
+    HOTELS_GROUP,
     PREFIX,
     MessagingHarness,
     ids,
@@ -22,7 +22,7 @@ from tests.integration.messaging.harness import (
 from tests.redis_namespace import NAMESPACE
 
 DataLossInjector = Callable[[Redis], Awaitable[object]]
-STREAM_KEY = stream_key("ord_1")
+STREAM_KEY = stream_key("trip_1")
 METADATA_KEY = STREAM_KEY.replace(PREFIX, METADATA_PREFIX.format(NAMESPACE))
 
 
@@ -70,11 +70,11 @@ LOSSES: dict[str, DataLossInjector] = {
 async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(5))
     await harness.publish()
-    await harness.consume(INVENTORY_GROUP)
+    await harness.consume(HOTELS_GROUP)
     await LOSSES[loss](harness.redis)
     await harness.send(*numbered_events(2, after=5))
     await harness.publish()
-    await harness.consume(INVENTORY_GROUP)
+    await harness.consume(HOTELS_GROUP)
     # Enough rounds for the relay to purge every event that it considers consumed.
     for _ in range(3):
         await harness.publish()
@@ -94,7 +94,7 @@ async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness
     for _ in range(2):  # The second step must not skip events that the first could not append.
         await harness.relay.step()
     with suppress(UnavailableError):  # Can be raised until the relay has reconciled the stream.
-        await harness.consume(INVENTORY_GROUP)
+        await harness.consume(HOTELS_GROUP)
     await harness.deliver()
     for group in GROUPS:
         assert await harness.effects(group) == ids(numbered_events(7)), group
@@ -129,23 +129,23 @@ async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness
 async def test_a_restored_consumer_dead_letters_the_purged_range_and_continues(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(4))
     await harness.deliver()
-    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", INVENTORY_GROUP)
+    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", HOTELS_GROUP)
     await harness.redis.delete(STREAM_KEY)
-    harness.consumers[INVENTORY_GROUP] = harness.new_consumer(INVENTORY_GROUP)
+    harness.consumers[HOTELS_GROUP] = harness.new_consumer(HOTELS_GROUP)
     await harness.send(*numbered_events(2, after=4))
     await harness.deliver()
     assert await harness.effects() == ids(numbered_events(6))
     ((error,),) = await harness.rows("SELECT error FROM deferred_messages WHERE parked")
-    assert error.startswith("messages 2 to 4 of orders:order:")
+    assert error.startswith("messages 2 to 4 of trips:trips:")
 
 
 async def test_a_running_consumer_replays_messages_after_a_database_restore(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(4))
-    await harness.deliver(INVENTORY_GROUP)
-    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
+    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", HOTELS_GROUP)
     await harness.rows("DELETE FROM effects WHERE event_id <> 'e01'")
     await harness.send(*numbered_events(2, after=4))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(6))
     assert await harness.deferred_ids(dead_lettered=True) == []
 
@@ -153,10 +153,10 @@ async def test_a_running_consumer_replays_messages_after_a_database_restore(harn
 async def test_a_new_group_starts_at_the_oldest_retained_event(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(4))
     await harness.deliver()
-    await harness.rows("DELETE FROM inbox WHERE consumer_group = $1", INVENTORY_GROUP)
+    await harness.rows("DELETE FROM inbox WHERE consumer_group = $1", HOTELS_GROUP)
     await harness.rows("DELETE FROM effects")
     await harness.redis.delete(STREAM_KEY)
-    harness.consumers[INVENTORY_GROUP] = harness.new_consumer(INVENTORY_GROUP)
+    harness.consumers[HOTELS_GROUP] = harness.new_consumer(HOTELS_GROUP)
     await harness.send(*numbered_events(2, after=4))
     await harness.deliver()
     assert await harness.effects() == ["e05", "e06"]
@@ -188,7 +188,7 @@ async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: Messa
         await harness.rows(f"DELETE FROM {table}")  # noqa: S608  (a constant)
     harness.relay, harness.consumers = harness.new_relay(), {group: harness.new_consumer(group) for group in GROUPS}
     await harness.send(*numbered_events(6))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert len(await harness.rows("SELECT FROM outbox")) == 6
     await harness.deliver()
     for group in GROUPS:
@@ -201,7 +201,7 @@ async def test_random_losses_still_deliver_once_and_in_order(seed: int, harness:
     rng = Random(seed)  # noqa: S311
     relays = [harness.new_relay(), harness.new_relay()]
     consumers = [harness.new_consumer(group) for group in GROUPS * 2]
-    subjects = [f"ord_{number}" for number in range(6)]
+    subjects = [f"trip_{number}" for number in range(6)]
     sent: list[tuple[str, str]] = []
 
     async def random_step() -> None:

@@ -1,7 +1,4 @@
-"""Tests of listing, retrying and skipping dead letters, over REST and gRPC on every service."""
-
-from collections.abc import Mapping
-from importlib import import_module
+"""Tests of listing, retrying and skipping dead letters, over REST and gRPC."""
 
 import asyncpg
 import pytest
@@ -9,13 +6,12 @@ import pytest_asyncio
 
 from dockyard.errors import InvalidRequestError, NotFoundError
 from dockyard.grpc.client import call_unary
-from dockyard.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letter_types import DEAD_LETTERED, DEFERRED, OperatorAuditInfo
 from dockyard.v1 import messages_pb2, messages_pb2_grpc
-from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_admin
-from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
+from tests.integration.messaging.conftest import ServiceFactory
+from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 WITHOUT_EVIDENCE = OperatorAuditInfo("ada", "the bug is fixed")
@@ -23,22 +19,22 @@ WITH_EVIDENCE = OperatorAuditInfo("ada", "the event is obsolete", "ticket 7")
 
 
 @pytest_asyncio.fixture
-async def admin(harness: MessagingHarness) -> PostgresDeadLetterAdmin:
-    """Provide a dead letter admin where the second of an order's four events is a dead letter blocking the last two."""
+async def admin(harness: MessagingHarness) -> DeadLetterAdmin:
+    """Provide a dead letter admin where the second of a trip's four events is a dead letter blocking the last two."""
     harness.poison = {"e02"}
     await harness.send(*numbered_events(4))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     harness.poison = set()
-    return PostgresDeadLetterAdmin(harness.database)
+    return DeadLetterAdmin(harness.database)
 
 
-async def test_dead_letters_and_deferred_messages_are_listed_in_order(admin: PostgresDeadLetterAdmin) -> None:
+async def test_dead_letters_and_deferred_messages_are_listed_in_order(admin: DeadLetterAdmin) -> None:
     first, *deferred = await admin.list_messages("", 10, "")
     assert (first.event_id, first.state, first.consumer_group, first.subject) == (
         "e02",
         DEAD_LETTERED,
-        INVENTORY_GROUP,
-        "ord_1",
+        HOTELS_GROUP,
+        "trip_1",
     )
     assert (first.error, first.failures) == ("ValueError: cannot process e02", 5)
     assert [item.event_id for item in deferred] == ["e03", "e04"]
@@ -47,22 +43,22 @@ async def test_dead_letters_and_deferred_messages_are_listed_in_order(admin: Pos
 
 
 async def test_retrying_a_dead_letter_applies_it_and_unblocks_its_subject(
-    admin: PostgresDeadLetterAdmin, harness: MessagingHarness
+    admin: DeadLetterAdmin, harness: MessagingHarness
 ) -> None:
     (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
     action = await admin.retry(dead_letter.message_id, WITHOUT_EVIDENCE)
-    assert (action.action_type, action.operator, action.subject) == ("retry", "ada", "ord_1")
-    await harness.deliver(INVENTORY_GROUP)
+    assert (action.action_type, action.operator, action.subject) == ("retry", "ada", "trip_1")
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(4))
     assert await admin.list_actions(10, "") == [action]
 
 
 async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
-    admin: PostgresDeadLetterAdmin, harness: MessagingHarness
+    admin: DeadLetterAdmin, harness: MessagingHarness
 ) -> None:
     (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
     action = await admin.skip(dead_letter.message_id, WITH_EVIDENCE)
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ["e01", "e03", "e04"]
     assert action.evidence == "ticket 7"
     assert [tuple(row) for row in await harness.rows("SELECT message->>'event_id', data FROM message_actions")] == [
@@ -70,7 +66,7 @@ async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
     ]
 
 
-async def test_actions_require_a_dead_letter_and_a_reason(admin: PostgresDeadLetterAdmin) -> None:
+async def test_actions_require_a_dead_letter_and_a_reason(admin: DeadLetterAdmin) -> None:
     (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
     (deferred, _) = await admin.list_messages(DEFERRED, 10, "")
     for message_id in (deferred.message_id, "999"):
@@ -88,28 +84,15 @@ async def test_actions_require_a_dead_letter_and_a_reason(admin: PostgresDeadLet
 INSERT_DEAD_LETTERS = """
     INSERT INTO deferred_messages
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
-    SELECT 'some-group', 'orders:order:0', 1, 'e' || number, 'Test', '', 'o' || number, '', '', '', '?', true
+    SELECT 'some-group', 'trips:trips:0', 1, 'e' || number, 'Test', '', 'o' || number, '', '', '', '?', true
       FROM generate_series(1, 3) AS number
 """
-EXTRA_SETTINGS: Mapping[str, Mapping[str, str]] = {
-    "order": {
-        **dict.fromkeys(("inventory_address", "payment_address", "shipping_address"), "127.0.0.1:1"),
-        "card_public_key": PUBLIC_KEY,
-    },
-    "payment": {"psp_url": "http://127.0.0.1:1", "card_private_keys": PRIVATE_KEY},
-}
 
 
-@pytest.mark.parametrize("service", ["order", "payment", "inventory", "shipping"])
-async def test_every_service_serves_dead_letters_over_rest_and_grpc(
-    service: str, make_database: DatabaseFactory
-) -> None:
-    main = import_module(f"{service}.main")
-    url = await make_database(service, main.MIGRATIONS)
-    await _execute(url, INSERT_DEAD_LETTERS)
-    values = {"database_url": url, "http_port": 1, "admin_http_port": 1, **EXTRA_SETTINGS.get(service, {})}
-    settings = getattr(main, f"{service.title()}Settings")(**values)
-    async with main.PROCESS.build(settings) as components, serve_admin(components) as (http, channel):
+async def test_a_service_serves_dead_letters_over_rest_and_grpc(new_service: ServiceFactory) -> None:
+    service, settings = await new_service("hotels")
+    await _execute(settings.database_url, INSERT_DEAD_LETTERS)
+    async with service.process.build(settings) as components, serve_admin(components) as (http, channel):
         listed = (await http.get("/v1/messages", params={"state": DEAD_LETTERED, "page_size": 2})).json()
         assert [item["event_id"] for item in listed["messages"]] == ["e1", "e2"]
         stub = messages_pb2_grpc.MessageServiceStub(channel)

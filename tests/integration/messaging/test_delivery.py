@@ -14,13 +14,13 @@ from dockyard.messaging.consumer import CONFLICT_BACKOFF_SECONDS, LOCK_TIMEOUT_M
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.relay import UNREAD_EVENTS_MAX, OutboxRelay
-from dockyard.messaging.stream_partitioning import published_streams
+from dockyard.messaging.relay import UNREAD_EVENTS_MAX
+from dockyard.messaging.stream_partitioning import PARTITIONS
 from tests.integration.messaging.harness import (
+    FLIGHTS_GROUP,
     GROUPS,
+    HOTELS_GROUP,
     INSERT_EFFECT,
-    INVENTORY_GROUP,
-    SHIPPING_GROUP,
     InstantSleepClock,
     MessagingHarness,
     ids,
@@ -49,10 +49,10 @@ async def test_events_read_by_all_groups_are_purged(harness: MessagingHarness) -
 
 async def test_events_are_retained_for_a_group_that_never_connected(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(3))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert len(await harness.rows("SELECT FROM outbox")) == 3
-    await harness.deliver(SHIPPING_GROUP)
-    assert await harness.effects(SHIPPING_GROUP) == ids(numbered_events(3))
+    await harness.deliver(FLIGHTS_GROUP)
+    assert await harness.effects(FLIGHTS_GROUP) == ids(numbered_events(3))
 
 
 async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarness) -> None:
@@ -81,10 +81,10 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
     async def run_other_replicas() -> None:
         await harness.deliver()
         await harness.send(*numbered_events(5, after=6))
-        await harness.deliver(INVENTORY_GROUP)
+        await harness.deliver(HOTELS_GROUP)
 
     pending: list[Awaitable[None]] = []
-    frozen = OutboxRelay(harness.database, PauseBeforeResetBroker(harness.redis, NAMESPACE), "order", harness.clock)
+    frozen = harness.new_relay(broker=PauseBeforeResetBroker(harness.redis, NAMESPACE))
     await harness.send(*numbered_events(3))
     await harness.deliver()
     await harness.send(*numbered_events(3, after=3))
@@ -94,24 +94,24 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
     assert not pending, "the relay did not reset the stream"
     await run_until_idle(frozen.step)
     await harness.deliver()
-    assert await harness.effects(SHIPPING_GROUP) == await harness.effects() == ids(numbered_events(11))
+    assert await harness.effects(FLIGHTS_GROUP) == await harness.effects() == ids(numbered_events(11))
 
 
 async def test_alternating_relays_publish_without_delay(harness: MessagingHarness) -> None:
     """Check that two outbox relays that take turns each publish a new event in their next step.
 
-    Each step of a choreographed checkout waits for the previous event, so publishing delays add up.
+    Each step of a choreographed saga waits for the previous event, so publishing delays add up.
     """
     other = harness.new_relay()
     for relay, event in ((harness.relay, 1), (other, 2), (harness.relay, 3), (other, 4)):
         await harness.send(*numbered_events(1, after=event - 1))
         await relay.step()
-        await run_until_idle(partial(harness.consumers[INVENTORY_GROUP].step, 0.01))
+        await run_until_idle(partial(harness.consumers[HOTELS_GROUP].step, 0.01))
         assert await harness.effects() == ids(numbered_events(event))
 
 
 async def test_a_lagging_replica_does_not_reapply_consumed_messages(harness: MessagingHarness) -> None:
-    replica = harness.new_consumer(INVENTORY_GROUP)
+    replica = harness.new_consumer(HOTELS_GROUP)
     await replica.step(0.01)  # caches the group's offsets
     await harness.send(*numbered_events(5))
     await harness.deliver()
@@ -140,7 +140,7 @@ async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarnes
     Without the backoff, every replica would read and apply each message, and all but one would roll back.
     """
     clock = SleepRecordingClock()
-    replica = harness.new_consumer(INVENTORY_GROUP, clock)
+    replica = harness.new_consumer(HOTELS_GROUP, clock)
     await replica.step(0.01)
     await harness.send(*numbered_events(5))
     await harness.deliver()
@@ -159,7 +159,7 @@ async def test_a_replica_that_made_progress_does_not_back_off(harness: Messaging
     The other replica may be backing off, so this one must continue.
     """
     clock = SleepRecordingClock()
-    replica = harness.new_consumer(INVENTORY_GROUP, clock)
+    replica = harness.new_consumer(HOTELS_GROUP, clock)
     await harness.send(*numbered_events(2))
     await harness.publish()
     await replica._run_once()
@@ -172,14 +172,14 @@ async def test_a_replica_that_made_progress_does_not_back_off(harness: Messaging
 
 
 async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHarness) -> None:
-    events = [(f"e{number:03}", f"ord_{number % 20}") for number in range(400)]
+    events = [(f"e{number:03}", f"trip_{number % 20}") for number in range(400)]
     await harness.send(*events)
     await harness.publish()
-    replica = harness.new_consumer(INVENTORY_GROUP)
+    replica = harness.new_consumer(HOTELS_GROUP)
 
     async with asyncio.TaskGroup() as group:
         group.create_task(run_until_idle(partial(replica.step, 0.01)))
-        group.create_task(run_until_idle(partial(harness.consumers[INVENTORY_GROUP].step, 0.01)))
+        group.create_task(run_until_idle(partial(harness.consumers[HOTELS_GROUP].step, 0.01)))
     await harness.deliver()
     assert sorted(await harness.effects()) == ids(events)
 
@@ -190,19 +190,19 @@ async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: Mes
     async def lose_the_race(connection: Connection, delivery: DeliveredEvent) -> None:
         harness.before_apply = no_op
         async with harness.database.transaction() as other:
-            await Inbox(other, INVENTORY_GROUP).claim(
-                [delivery], {delivery.stream: delivery.number - 1}, LOCK_TIMEOUT_MS
-            )
+            await Inbox(other, HOTELS_GROUP).claim([delivery], {delivery.stream: delivery.number - 1}, LOCK_TIMEOUT_MS)
             await other.execute(
-                INSERT_EFFECT, {"consumer_group": INVENTORY_GROUP, "event_id": delivery.id, "subject": delivery.subject}
+                INSERT_EFFECT, {"consumer_group": HOTELS_GROUP, "event_id": delivery.id, "subject": delivery.subject}
             )
         raise LockTimeoutError("a row is locked")
 
-    first = "ord_1"
-    second = next(subject for subject in map("ord_{}".format, range(2, 99)) if stream_key(subject) != stream_key(first))
+    first = "trip_1"
+    second = next(
+        subject for subject in map("trip_{}".format, range(2, 99)) if stream_key(subject) != stream_key(first)
+    )
     harness.before_apply = lose_the_race
     await harness.send(("e01", first), ("e02", second))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert sorted(await harness.effects()) == ["e01", "e02"]
 
 
@@ -221,7 +221,7 @@ async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(har
     await harness.send(*numbered_events(2, after=2))
     for _ in range(10):
         with suppress(UnavailableError, InDoubtError):
-            await harness.deliver(INVENTORY_GROUP)
+            await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(4))
     assert await harness.deferred_ids(dead_lettered=True) == []
 
@@ -231,10 +231,10 @@ async def test_a_batch_that_cannot_be_applied_or_deferred_is_read_again(harness:
     await harness.publish()
     await harness.rows("ALTER TABLE deferred_messages RENAME TO hidden")
     with pytest.raises(UndefinedTableError):
-        await harness.consumers[INVENTORY_GROUP].step(0.01)
+        await harness.consumers[HOTELS_GROUP].step(0.01)
     await harness.rows("ALTER TABLE hidden RENAME TO deferred_messages")
     await harness.send(*numbered_events(2, after=2))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(4))
 
 
@@ -249,11 +249,11 @@ async def test_a_new_consumer_resumes_after_a_crash_mid_batch(harness: Messaging
     await harness.publish()
     harness.before_apply = hang
     async with asyncio.TaskGroup() as group:
-        dying = group.create_task(harness.consumers[INVENTORY_GROUP].step(10))
+        dying = group.create_task(harness.consumers[HOTELS_GROUP].step(10))
         await reached.wait()
         dying.cancel()
     harness.before_apply = no_op
-    harness.consumers[INVENTORY_GROUP] = harness.new_consumer(INVENTORY_GROUP)
+    harness.consumers[HOTELS_GROUP] = harness.new_consumer(HOTELS_GROUP)
     await harness.deliver()
     assert await harness.effects() == ids(numbered_events(3))
 
@@ -262,12 +262,15 @@ async def test_unread_events_in_the_broker_are_bounded_per_stream(
     harness: MessagingHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     share = 10
-    monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", share * len(published_streams("order")))
+    monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", share * PARTITIONS)
     assert share < UNREAD_EVENTS_MAX
-    await harness.send(*numbered_events(25), ("other", "ord_2"))
+    await harness.send(*numbered_events(25), ("other", "trip_2"))
     await harness.publish()
-    assert stream_key("ord_1") != stream_key("ord_2")
-    assert (await harness.redis.xlen(stream_key("ord_1")), await harness.redis.xlen(stream_key("ord_2"))) == (share, 1)
+    assert stream_key("trip_1") != stream_key("trip_2")
+    assert (await harness.redis.xlen(stream_key("trip_1")), await harness.redis.xlen(stream_key("trip_2"))) == (
+        share,
+        1,
+    )
     for _ in range(3):
         await harness.deliver()
-    assert await harness.effects_on("ord_1") == ids(numbered_events(25))
+    assert await harness.effects_on("trip_1") == ids(numbered_events(25))

@@ -5,10 +5,9 @@ from redis.asyncio import Redis
 
 from dockyard.errors import UnavailableError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.relay import OutboxRelay
 from dockyard.telemetry import names
 from dockyard.telemetry.metrics import REGISTRY
-from tests.integration.messaging.harness import INVENTORY_GROUP, SHIPPING_GROUP, MessagingHarness, numbered_events
+from tests.integration.messaging.harness import FLIGHTS_GROUP, HOTELS_GROUP, MessagingHarness, numbered_events
 from tests.redis_namespace import NAMESPACE
 
 HOUR = 3600
@@ -24,10 +23,10 @@ def lag_seconds(component: str) -> float:
 async def test_consumer_lag_is_the_age_of_the_oldest_unread_event(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(3))
     await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     await harness.publish()
-    assert lag_seconds(f"consumer {SHIPPING_GROUP}") >= HOUR
-    assert lag_seconds(f"consumer {INVENTORY_GROUP}") < HOUR
+    assert lag_seconds(f"consumer {FLIGHTS_GROUP}") >= HOUR
+    assert lag_seconds(f"consumer {HOTELS_GROUP}") < HOUR
     assert lag_seconds("outbox") < HOUR
 
 
@@ -36,7 +35,7 @@ async def test_outbox_lag_is_reported_while_the_broker_is_down(harness: Messagin
     await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
     unreachable = RedisStreamsBroker(Redis(port=1), NAMESPACE)
     with pytest.raises(UnavailableError):
-        await OutboxRelay(harness.database, unreachable, "order", harness.clock).step()
+        await harness.new_relay(broker=unreachable).step()
     assert lag_seconds("outbox") >= HOUR
     await unreachable.close()
 
@@ -44,10 +43,10 @@ async def test_outbox_lag_is_reported_while_the_broker_is_down(harness: Messagin
 async def test_deferred_messages_and_dead_letters_are_reported(harness: MessagingHarness) -> None:
     harness.poison = {"e01"}
     await harness.send(*numbered_events(3))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     await harness.rows(BACKDATE_SQL.format("deferred_messages", "deferred_at"))
-    harness.consumers[INVENTORY_GROUP].redelivery.wake()
-    await harness.consumers[INVENTORY_GROUP].redelivery.run_once()
-    component = f"deferred messages of {INVENTORY_GROUP}"
+    harness.consumers[HOTELS_GROUP].redelivery.wake()
+    await harness.consumers[HOTELS_GROUP].redelivery.run_once()
+    component = f"deferred messages of {HOTELS_GROUP}"
     assert REGISTRY.get_sample_value(names.METRIC_PARKED_ITEMS, {"component": component}) == 1
     assert lag_seconds(component) >= HOUR

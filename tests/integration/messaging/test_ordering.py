@@ -1,4 +1,4 @@
-"""Tests that an order's events are delivered in lock order, and an open transaction delays only its own events."""
+"""Tests that a trip's events are delivered in lock order, and an open transaction delays only its own events."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -7,8 +7,8 @@ from typing import Any
 
 import asyncpg
 
-from tests.checkout_event_helpers import insert_into_outbox
 from tests.integration.messaging.harness import MessagingHarness, ids, make_event, numbered_events
+from tests.outbox_writer import insert_into_outbox
 from tests.waiting import until
 
 
@@ -34,14 +34,14 @@ async def create_subjects(harness: MessagingHarness, *names: str) -> None:
 
 
 async def test_events_follow_lock_order_not_transaction_start_order(harness: MessagingHarness) -> None:
-    await create_subjects(harness, "ord_1", "other")
+    await create_subjects(harness, "trip_1", "other")
     async with writer_connection(harness) as early, writer_connection(harness) as late:
         await early.execute("BEGIN")
         await early.execute("UPDATE subjects SET touched = 1 WHERE subject = 'other'")  # assigns the transaction id
         await late.execute("BEGIN")
-        await write(late, "first", "ord_1")
+        await write(late, "first", "trip_1")
         async with asyncio.TaskGroup() as group:
-            group.create_task(write(early, "second", "ord_1"))
+            group.create_task(write(early, "second", "trip_1"))
             await until(lambda: harness.rows("SELECT FROM pg_locks WHERE NOT granted"))
             await late.execute("COMMIT")
         await early.execute("COMMIT")
@@ -50,10 +50,10 @@ async def test_events_follow_lock_order_not_transaction_start_order(harness: Mes
 
 
 async def test_an_event_that_commits_late_is_not_skipped(harness: MessagingHarness) -> None:
-    await create_subjects(harness, "ord_1", "ord_2")
+    await create_subjects(harness, "trip_1", "trip_2")
     async with writer_connection(harness) as slow:
         await slow.execute("BEGIN")
-        await write(slow, "slow", "ord_2")
+        await write(slow, "slow", "trip_2")
         await harness.send(*numbered_events(3))
         await harness.deliver()
         assert await harness.effects() == ids(numbered_events(3))
@@ -63,10 +63,10 @@ async def test_an_event_that_commits_late_is_not_skipped(harness: MessagingHarne
 
 
 async def test_a_prepared_transaction_delays_only_its_own_events(harness: MessagingHarness) -> None:
-    await create_subjects(harness, "ord_1", "ord_2")
+    await create_subjects(harness, "trip_1", "trip_2")
     async with writer_connection(harness) as prepared:
         await prepared.execute("BEGIN")
-        await write(prepared, "prepared", "ord_2")
+        await write(prepared, "prepared", "trip_2")
         await prepared.execute("PREPARE TRANSACTION 'in-doubt'")
         await harness.send(*numbered_events(3))
         await harness.deliver()

@@ -10,7 +10,7 @@ from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redelivery import FAILURES_MAX
-from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
+from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
 from tests.integration.messaging.test_ordering import writer_connection
 
 TOUCH = text("UPDATE subjects SET touched = 1 WHERE subject = :subject")
@@ -21,31 +21,31 @@ async def test_a_poison_message_is_dead_lettered_and_blocks_only_its_subject(
     harness: MessagingHarness, poisoned: str
 ) -> None:
     harness.poison = {poisoned}
-    await harness.send(("e1", "ord_1"), ("e2", "ord_1"), ("e3", "ord_2"), ("e4", "ord_1"))
-    await harness.deliver(INVENTORY_GROUP)
-    await harness.send(("e5", "ord_1"), ("e6", "ord_2"))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.send(("e1", "trip_1"), ("e2", "trip_1"), ("e3", "trip_2"), ("e4", "trip_1"))
+    await harness.deliver(HOTELS_GROUP)
+    await harness.send(("e5", "trip_1"), ("e6", "trip_2"))
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.deferred_ids(dead_lettered=True) == [poisoned]
-    assert await harness.effects_on("ord_2") == ["e3", "e6"]
+    assert await harness.effects_on("trip_2") == ["e3", "e6"]
     expected = ["e1", "e2", "e4", "e5"]
-    assert await harness.effects_on("ord_1") + [poisoned, *await harness.deferred_ids(dead_lettered=False)] == expected
+    assert await harness.effects_on("trip_1") + [poisoned, *await harness.deferred_ids(dead_lettered=False)] == expected
 
 
 async def test_deferred_messages_of_a_subject_are_applied_in_order(harness: MessagingHarness) -> None:
     harness.poison = {"e01"}
     await harness.send(*numbered_events(3))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     harness.poison = set()
     await harness.rows("UPDATE deferred_messages SET parked = false")
     await harness.send(*numbered_events(2, after=3))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(5))
     assert await harness.rows("SELECT FROM deferred_messages") == []
 
 
 async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: MessagingHarness) -> None:
     await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
-    await harness.rows("INSERT INTO subjects VALUES ('ord_1'), ('ord_2')")
+    await harness.rows("INSERT INTO subjects VALUES ('trip_1'), ('trip_2')")
 
     async def touch(connection: Connection, delivery: DeliveredEvent) -> None:
         await connection.execute(TOUCH, {"subject": delivery.subject})
@@ -53,11 +53,11 @@ async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: M
     harness.before_apply = touch
     async with writer_connection(harness) as prepared:
         await prepared.execute("BEGIN")
-        await prepared.execute("UPDATE subjects SET touched = 2 WHERE subject = 'ord_1'")
+        await prepared.execute("UPDATE subjects SET touched = 2 WHERE subject = 'trip_1'")
         await prepared.execute("PREPARE TRANSACTION 'in-doubt'")
-        await harness.send(("e1", "ord_1"), ("e2", "ord_2"), ("e3", "ord_1"))
+        await harness.send(("e1", "trip_1"), ("e2", "trip_2"), ("e3", "trip_1"))
         await harness.publish()
-        consumer = harness.consumers[INVENTORY_GROUP]
+        consumer = harness.consumers[HOTELS_GROUP]
         await run_until_idle(partial(consumer.step, 0.01))
         for _ in range(FAILURES_MAX + 1):  # More failures than would dead-letter a poison message.
             await consumer.redelivery.step()
@@ -65,13 +65,13 @@ async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: M
         assert await harness.effects() == ["e2"]
         assert await harness.deferred_ids(dead_lettered=False) == ["e1", "e3"]
         await prepared.execute("COMMIT PREPARED 'in-doubt'")
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ["e2", "e1", "e3"]
 
 
 async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: MessagingHarness) -> None:
     await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
-    await harness.rows("INSERT INTO subjects VALUES ('ord_1')")
+    await harness.rows("INSERT INTO subjects VALUES ('trip_1')")
     attempts = []
 
     async def touch(connection: Connection, delivery: DeliveredEvent) -> None:
@@ -79,13 +79,13 @@ async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: Messa
         await connection.execute(TOUCH, {"subject": delivery.subject})
 
     harness.before_apply = touch
-    consumers = [harness.consumers[INVENTORY_GROUP], harness.new_consumer(INVENTORY_GROUP)]
+    consumers = [harness.consumers[HOTELS_GROUP], harness.new_consumer(HOTELS_GROUP)]
     for consumer in consumers:
         await consumer.step(0.01)  # caches the group's offsets
     async with writer_connection(harness) as lock_holder:
         await lock_holder.execute("BEGIN")
         await lock_holder.execute("UPDATE subjects SET touched = 2")
-        await harness.send(("e1", "ord_1"))
+        await harness.send(("e1", "trip_1"))
         await harness.publish()
         async with asyncio.TaskGroup() as group:
             for consumer in consumers:
@@ -93,7 +93,7 @@ async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: Messa
         assert attempts == ["e1"]
         assert await harness.deferred_ids(dead_lettered=False) == ["e1"]
         await lock_holder.execute("ROLLBACK")
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ["e1"]
 
 
@@ -105,8 +105,8 @@ async def test_transient_failures_never_dead_letter_a_message(harness: Messaging
             raise UnavailableError("retry later")
 
     harness.before_apply = fail_unavailable
-    await harness.send(("e1", "ord_1"))
-    await harness.deliver(INVENTORY_GROUP)
+    await harness.send(("e1", "trip_1"))
+    await harness.deliver(HOTELS_GROUP)
     assert await harness.deferred_ids(dead_lettered=True) == []
     assert await harness.effects() == ["e1"]
 
@@ -124,10 +124,10 @@ async def test_deferred_messages_are_retried_in_one_transaction(harness: Messagi
             raise UnavailableError("the row is locked")
 
     harness.before_apply = fail_first_attempt
-    events = [(f"e{number}", f"ord_{number}") for number in range(5)]
+    events = [(f"e{number}", f"trip_{number}") for number in range(5)]
     await harness.send(*events)
     await harness.publish()
-    consumer = harness.consumers[INVENTORY_GROUP]
+    consumer = harness.consumers[HOTELS_GROUP]
     await run_until_idle(partial(consumer.step, 0.01))
     assert sorted(await harness.deferred_ids(dead_lettered=False)) == ids(events)
     await consumer.redelivery.step()

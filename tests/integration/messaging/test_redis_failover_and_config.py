@@ -26,7 +26,7 @@ from tests.integration.messaging.harness import make_event
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import until
 
-STREAM = "orders:order:0"
+STREAM = "trips:trips:0"
 PASSWORD = "hunter2"
 # The rule in docs/deployment.md.
 DOCUMENTED_ACL = "+@read +@write +@scripting +@transaction +@connection +time +info"
@@ -266,7 +266,7 @@ async def test_a_unix_socket_and_the_older_protocol_work(
 @pytest.mark.parametrize(
     "malformed",
     [
-        f"redis://:{PASSWORD}@host/orders",
+        f"redis://:{PASSWORD}@host/trips",
         f"redis://:{PASSWORD}@host:port",
         f"redis://:{PASSWORD}@one:6379,two:6379",
         f"redis://:{PASSWORD}/1@host",
@@ -289,7 +289,7 @@ async def test_installations_with_different_namespaces_share_no_events(clean_red
     async with open_redis(clean_redis) as client:
         staging, production = RedisStreamsBroker(client, "staging"), RedisStreamsBroker(client, "production")
         await staging.reset_stream(STREAM, "writer", 0)
-        await staging.publish({STREAM: (0, [make_event("e1", "ord_1")])})
+        await staging.publish({STREAM: (0, [make_event("e1", "trip_1")])})
         assert await production.read({STREAM: 0}, 1, 0) == []
         await production.reset_stream(STREAM, "other writer", 0)
         assert [event.id for event in await staging.read({STREAM: 0}, 1, 0)] == ["e1"]

@@ -3,12 +3,12 @@
 import asyncio
 
 from dockyard.runtime.clock import SystemClock
-from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
+from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events
 from tests.waiting import until
 
 
 async def test_relay_and_consumer_survive_killed_connections(harness: MessagingHarness) -> None:
-    relay, consumer = harness.new_relay(SystemClock()), harness.new_consumer(INVENTORY_GROUP, SystemClock())
+    relay, consumer = harness.new_relay(SystemClock()), harness.new_consumer(HOTELS_GROUP, SystemClock())
     async with asyncio.TaskGroup() as group:
         loops = [group.create_task(relay.run()), group.create_task(consumer.run())]
         for after in range(10):

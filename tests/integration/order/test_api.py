@@ -29,6 +29,7 @@ from order.main import build
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.topics import TOPICS
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory
@@ -168,7 +169,7 @@ async def test_events_are_published_on_both_topics(url: str, clean_redis: str) -
         event_types: list[str] = []
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while len(event_types) < 2:
-                deliveries = await broker.read(dict.fromkeys(published_streams("order"), 0), 10, 1)
+                deliveries = await broker.read(dict.fromkeys(published_streams("order", TOPICS), 0), 10, 1)
                 event_types = [
                     delivery.type.rpartition(".")[2] for delivery in deliveries if delivery.subject == order_id
                 ]

@@ -16,7 +16,6 @@ import sqlalchemy.exc
 from dockyard.errors import ConflictError, InDoubtError, OverloadedError, UnavailableError
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.relay import OutboxRelay
-from dockyard.messaging.topics import TOPICS
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.restart_policy import RestartPolicy
@@ -32,6 +31,7 @@ from psp import main as psp
 from psp.config import PspSettings
 from shipping import main as shipping
 from shipping.config import ShippingSettings
+from shop.topics import TOPICS
 from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
@@ -184,7 +184,7 @@ async def test_background_tasks_survive_every_client_error(
                 task.cancel()
 
 
-async def test_relays_and_consumers_match_the_topic_registry(make_database: DatabaseFactory, clean_redis: str) -> None:
+async def test_relays_and_consumers_match_the_declared_topics(make_database: DatabaseFactory, clean_redis: str) -> None:
     sources, groups = set(), set()
     with closed_port() as port:
         for name in SERVICE_CASES:
@@ -194,8 +194,8 @@ async def test_relays_and_consumers_match_the_topic_registry(make_database: Data
                 owners = [getattr(target, "__self__", None) for target in components.background_tasks]
                 sources |= {owner._source for owner in owners if isinstance(owner, OutboxRelay)}
                 groups |= {owner._group for owner in owners if isinstance(owner, Consumer)}
-    assert sources == {source for topic in TOPICS.values() for source in topic.sources}
-    assert groups == {group for topic in TOPICS.values() for group in topic.consumer_groups}
+    assert sources == {source for topic in TOPICS for source in topic.publishers}
+    assert groups == {topic.consumer_group(name) for topic in TOPICS for name in topic.subscribers}
 
 
 def test_every_service_is_covered() -> None:

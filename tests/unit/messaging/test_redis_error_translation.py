@@ -14,7 +14,7 @@ from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.integration.messaging.harness import make_event
 from tests.redis_namespace import NAMESPACE
 
-STREAM = "orders:order:0"
+STREAM = "trips:trips:0"
 
 
 class FailingRedisConnectionPool(ConnectionPool):
@@ -31,7 +31,7 @@ class FailingRedisConnectionPool(ConnectionPool):
 CALLS: dict[str, Callable[[RedisStreamsBroker], Awaitable[object]]] = {
     "describe_streams": lambda broker: broker.describe_streams([STREAM]),
     "reset_stream": lambda broker: broker.reset_stream(STREAM, "w", 0),
-    "publish": lambda broker: broker.publish({STREAM: (0, [make_event("e1", "ord_1")])}),
+    "publish": lambda broker: broker.publish({STREAM: (0, [make_event("e1", "trip_1")])}),
     "trim": lambda broker: broker.trim({STREAM: 1}),
     "read": lambda broker: broker.read({STREAM: 0}, 1, 0.01),
     "commit_offsets": lambda broker: broker.commit_offsets("g", {STREAM: 1}),

@@ -15,7 +15,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 def relay(monkeypatch: pytest.MonkeyPatch) -> OutboxRelay:
     monkeypatch.setattr(relays, "LAZY_WAKE_DELAY_SECONDS", 0.01)
     unused: Any = None
-    return OutboxRelay(unused, unused, "order", ManualClock())
+    return OutboxRelay(unused, unused, "trips", [], ManualClock())
 
 
 async def test_lazy_wakeup_fires_after_a_delay(relay: OutboxRelay) -> None:

@@ -1,0 +1,78 @@
+"""A service's declared topics and subscriptions, from which its relay and consumers are started."""
+
+from dockyard.core.context import ServiceContext
+from dockyard.messaging.consumer import Consumer
+from dockyard.messaging.publisher import Publisher
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.subscriptions import EventDispatcher, Subscription
+from dockyard.messaging.topics import Topic
+from dockyard.telemetry.logs import get_logger
+
+log = get_logger(__name__)
+
+
+class ServiceMessaging:
+    """The topics that one service publishes to, and its subscriptions by topic."""
+
+    def __init__(self, service: str) -> None:
+        self._service = service
+        self.published: list[Topic] = []
+        self.subscriptions: dict[Topic, list[Subscription]] = {}
+
+    def add_published(self, topic: Topic) -> None:
+        """Declare a topic that the service publishes to. Raises `ValueError` if the topic does not allow it."""
+        if self._service not in topic.publishers:
+            raise ValueError(
+                f"service {self._service!r} is not a publisher of topic {topic.name!r}; add it to `publishers`, "
+                "so that the subscribers read its events"
+            )
+        self._check_unique(topic)
+        if topic not in self.published:
+            self.published.append(topic)
+
+    def add_subscription(self, subscription: Subscription) -> None:
+        """Declare a subscription. Raises `ValueError` if the service is not a subscriber of its topic."""
+        subscription.topic.consumer_group(self._service)
+        self._check_unique(subscription.topic)
+        self.subscriptions.setdefault(subscription.topic, []).append(subscription)
+
+    def _check_unique(self, topic: Topic) -> None:
+        # Two consumers of the same group would each skip the events that only the other one handles.
+        if any(known.name == topic.name and known is not topic for known in (*self.published, *self.subscriptions)):
+            raise ValueError(f"topic {topic.name!r} is declared twice; declare it once and import it")
+
+    async def start(self, context: ServiceContext) -> None:
+        """Start the relay and one consumer per subscribed topic. A service without topics does not connect to Redis.
+
+        Raises:
+            StartupError: If the Redis server is misconfigured.
+        """
+        if not (self.published or self.subscriptions):
+            return
+        broker = await _open_broker(context)
+        context.get(Publisher).start(self.published, broker)
+        if broker is None:
+            return
+        for topic, subscriptions in self.subscriptions.items():
+            dispatcher = EventDispatcher(context, subscriptions)
+            consumer = Consumer(
+                context.database,
+                broker,
+                topic,
+                context.name,
+                dispatcher.apply,
+                context.clock,
+                accepts=dispatcher.accepts,
+                inbox_factory=context.safeguards.inbox,
+            )
+            context.add_task(consumer.run)
+
+
+async def _open_broker(context: ServiceContext) -> RedisStreamsBroker | None:
+    if not context.settings.redis_url:
+        log.warning("messaging is off because redis_url is not set: events stay in the outbox, and none are consumed")
+        return None
+    broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace)
+    context.exit_stack.push_async_callback(broker.close)
+    await broker.check()
+    return broker

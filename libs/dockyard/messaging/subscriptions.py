@@ -1,0 +1,121 @@
+"""Subscriptions: the dispatch of a topic's delivered events to a service's typed handlers."""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.connection import Connection
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.redelivery import AfterCommit
+from dockyard.messaging.topics import Topic
+from dockyard.telemetry.tracing import restore_context, use_context
+from dockyard.transaction import Transaction
+
+EventHandler = Callable[[Transaction, Any], Awaitable[None]]
+BatchEventHandler = Callable[[Sequence[tuple[Transaction, Any]]], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class ReceivedEvent:
+    """A decoded event, with the transaction that its handler gets and the envelope in which it arrived."""
+
+    tx: Transaction
+    event: Any
+    delivery: DeliveredEvent
+
+
+# Handles a non-empty batch that has at most one event per key.
+SubscriptionHandler = Callable[[Sequence[ReceivedEvent]], Awaitable[None]]
+
+
+class Subscription:
+    """A handler for some of a topic's event types, with an optional filter."""
+
+    def __init__(
+        self,
+        topic: Topic,
+        event_types: Sequence[type],
+        handler: SubscriptionHandler,
+        when: Callable[[Any], bool] | None = None,
+    ) -> None:
+        self.topic = topic
+        self._codecs = {codec.name: codec for codec in map(topic.codec, event_types)}
+        self._handler = handler
+        self._when = when
+
+    def accepts(self, delivery: DeliveredEvent) -> bool:
+        """Return whether the event needs a database transaction. Never raises, which would stop the consumer."""
+        codec = self._codecs.get(delivery.type)
+        try:
+            return codec is not None and (self._when is None or self._when(codec.decode(delivery.data)))
+        except Exception:  # noqa: BLE001  # `handle` raises the error again, and the event becomes a dead letter.
+            return True
+
+    async def handle(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
+        """Decode the deliveries that this subscription wants, and pass them to its handler.
+
+        Raises:
+            InvalidRequestError: If an event is malformed.
+        """
+        batch = []
+        for delivery in deliveries:
+            if (codec := self._codecs.get(delivery.type)) is not None:
+                event = codec.decode(delivery.data)
+                if self._when is None or self._when(event):
+                    tx = Transaction(unit, delivery.subject, traceparent=delivery.traceparent)
+                    batch.append(ReceivedEvent(tx, event, delivery))
+        if batch:
+            await self._handler(batch)
+
+
+def call_per_event(handler: EventHandler) -> SubscriptionHandler:
+    """Adapt a `Service.subscribe` handler, which runs once per event in that event's trace."""
+
+    async def handle(batch: Sequence[ReceivedEvent]) -> None:
+        for received in batch:
+            with use_context(restore_context(received.delivery.traceparent)):
+                await handler(received.tx, received.event)
+
+    return handle
+
+
+def call_per_batch(handler: BatchEventHandler) -> SubscriptionHandler:
+    """Adapt a `Service.subscribe_batch` handler."""
+    return lambda batch: handler([(received.tx, received.event) for received in batch])
+
+
+class EventDispatcher:
+    """The message handler of one consumer group, which runs the subscriptions to a topic in one unit of work."""
+
+    def __init__(self, context: ServiceContext, subscriptions: Sequence[Subscription]) -> None:
+        self._context = context
+        self._subscriptions = subscriptions
+
+    def accepts(self, delivery: DeliveredEvent) -> bool:
+        """Return whether any subscription wants the event."""
+        return any(subscription.accepts(delivery) for subscription in self._subscriptions)
+
+    async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
+        """Run the subscriptions in the consumer's transaction, in the order of their declaration for each event."""
+        unit = UnitOfWork(self._context, connection)
+        for batch in split_by_key(deliveries):
+            for subscription in self._subscriptions:
+                await subscription.handle(unit, batch)
+            await unit.flush()
+        return unit.notify_committed
+
+
+def split_by_key(deliveries: Sequence[DeliveredEvent]) -> list[list[DeliveredEvent]]:
+    """Split deliveries into batches with at most one event per key, so that the batches keep each key's order."""
+    batches: list[list[DeliveredEvent]] = []
+    counts: Counter[str] = Counter()
+    for delivery in deliveries:
+        index = counts[delivery.subject]
+        counts[delivery.subject] += 1
+        if index == len(batches):
+            batches.append([])
+        batches[index].append(delivery)
+    return batches
