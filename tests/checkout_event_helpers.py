@@ -2,27 +2,26 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from typing import Any
 
 from google.protobuf.message import Message
 
-from dockyard.choreography.event_mapping import get_order_id
+from dockyard.choreography.declarations import get_publications
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.stream_partitioning import stream_for
-from inventory import choreography as inventory
-from order import choreography as order
-from payment import choreography as payment
-from shipping import choreography as shipping
+from shop.checkout_events import INITIAL_EVENTS
 from tests.redis_namespace import NAMESPACE
+from tests.shop_choreography import RULES
 
-PUBLISHER_BY_EVENT: Mapping[str, str] = dict.fromkeys(order.PUBLISHED_EVENTS, "order") | {
-    event: service_rules.service
-    for service_rules in (inventory.RULES, payment.RULES, shipping.RULES)
-    for rule in service_rules.rules
-    for event in (rule.then, rule.on_rejection)
-    if event
+PUBLISHER_BY_EVENT: Mapping[str, str] = {event.__name__: "order" for event in INITIAL_EVENTS} | {
+    publish.event_type.__name__: rule.action.participant for rule in RULES for publish in get_publications(rule)
 }
 EVENT_TIME = datetime(2026, 1, 31, 12, tzinfo=UTC)
+
+
+def get_order_id(event: Any) -> str:
+    return str(event.checkout.order_id if hasattr(event, "checkout") else event.order_id)
 
 
 def make_event(event: Message, id_: str = "") -> OutgoingEvent:

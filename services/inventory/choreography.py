@@ -1,12 +1,34 @@
-"""Choreography rules of the inventory service: the checkout events that it consumes and publishes."""
+"""The inventory service's rules in the choreographed checkout."""
 
-from dockyard.choreography.rules import ChoreographyRule, ServiceRules
+from dockyard import Transaction
+from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
+from dockyard.grpc.protobuf_mapping import to_timestamp
+from shop.actions import DEDUCT_STOCK
+from shop.checkout_events import get_checkout, is_choreographed, publish_compensation, publish_rejection, time_left
+from shop.events.v1 import events_pb2 as events
+from shop.inventory.v1.inventory_pb2 import DeductStock
+from shop.topics import CHECKOUTS, ORDERS
 
-RULES = ServiceRules(
-    "inventory",
-    (
-        ChoreographyRule(on="OrderPlaced", effect="deduct-stock", then="StockDeducted", on_rejection="StockRejected"),
-        ChoreographyRule(on="PaymentRejected", effect="restock", then="StockReturned"),
-        ChoreographyRule(on="PaymentRefunded", effect="restock", then="StockReturned"),
+
+def _stock_deducted(tx: Transaction, event: events.OrderPlaced, result: object) -> events.StockDeducted:
+    return events.StockDeducted(checkout=get_checkout(event), at=to_timestamp(tx.now))
+
+
+RULES: list[Rule] = [
+    ActionRule(
+        ORDERS,
+        events.OrderPlaced,
+        DEDUCT_STOCK,
+        when=is_choreographed,
+        request=lambda event: DeductStock(lines=event.lines),
+        expires_after=time_left,
+        on_success=Publish(CHECKOUTS, events.StockDeducted, _stock_deducted),
+        on_rejection=publish_rejection(events.StockRejected),
     ),
-)
+    CompensationRule(
+        CHECKOUTS, events.PaymentRejected, DEDUCT_STOCK, on_success=publish_compensation(events.StockReturned)
+    ),
+    CompensationRule(
+        CHECKOUTS, events.PaymentRefunded, DEDUCT_STOCK, on_success=publish_compensation(events.StockReturned)
+    ),
+]

@@ -10,9 +10,8 @@ from dockyard.participant.stored_results import StoredResult
 from inventory.adapters.queries import HOLDS, PostgresInventoryQueries
 from inventory.adapters.unit_of_work import InventoryUnitOfWork
 from inventory.application import InventoryApplicationService
-from inventory.choreography import RULES
 from inventory.config import InventorySettings
-from inventory.entrypoints.events import COMMAND_BUILDERS
+from inventory.entrypoints.events import COMMAND_BUILDERS, RULES
 from inventory.entrypoints.grpc import InventoryServicer
 from inventory.entrypoints.http import create_router
 from inventory.handlers import (

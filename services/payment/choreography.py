@@ -1,18 +1,39 @@
-"""Choreography rules of the payment service: the checkout events that it consumes and publishes."""
+"""The payment service's rules in the choreographed checkout."""
 
-from dockyard.choreography.rules import ChoreographyRule, ServiceRules
+from dockyard import Transaction
+from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
+from dockyard.grpc.protobuf_mapping import to_timestamp
+from shop.actions import CHARGE
+from shop.checkout_events import publish_compensation, publish_rejection, time_left
+from shop.events.v1 import events_pb2 as events
+from shop.payment.v1.payment_pb2 import ChargeCard, Charged
+from shop.topics import CHECKOUTS
 
-RULES = ServiceRules(
-    "payment",
-    (
-        ChoreographyRule(
-            on="StockDeducted",
-            effect="charge",
-            then="PaymentCharged",
-            on_rejection="PaymentRejected",
-            redacted_fields=("card",),
-        ),
-        ChoreographyRule(on="ShipmentRejected", effect="refund", then="PaymentRefunded"),
-        ChoreographyRule(on="ShipmentCancelled", effect="refund", then="PaymentRefunded"),
+
+def _charge_request(event: events.StockDeducted) -> ChargeCard:
+    return ChargeCard(account_id=event.checkout.customer_id, amount=event.checkout.total, card=event.checkout.card)
+
+
+def _payment_charged(tx: Transaction, event: events.StockDeducted, charge: Charged) -> events.PaymentCharged:
+    charged = events.PaymentCharged(checkout=event.checkout, payment_id=charge.payment_id, at=to_timestamp(tx.now))
+    charged.checkout.ClearField("card")  # No later step needs it.
+    return charged
+
+
+RULES: list[Rule] = [
+    ActionRule(
+        CHECKOUTS,
+        events.StockDeducted,
+        CHARGE,
+        request=_charge_request,
+        expires_after=time_left,
+        on_success=Publish(CHECKOUTS, events.PaymentCharged, _payment_charged),
+        on_rejection=publish_rejection(events.PaymentRejected),
     ),
-)
+    CompensationRule(
+        CHECKOUTS, events.ShipmentRejected, CHARGE, on_success=publish_compensation(events.PaymentRefunded)
+    ),
+    CompensationRule(
+        CHECKOUTS, events.ShipmentCancelled, CHARGE, on_success=publish_compensation(events.PaymentRefunded)
+    ),
+]

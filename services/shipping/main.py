@@ -12,9 +12,8 @@ from shipping.adapters.order_confirmed_handler import OrderConfirmedHandler
 from shipping.adapters.queries import HOLDS, PostgresShippingQueries
 from shipping.adapters.unit_of_work import ShippingUnitOfWork
 from shipping.application import ShippingApplicationService
-from shipping.choreography import RULES
 from shipping.config import ShippingSettings
-from shipping.entrypoints.events import create_command_builders
+from shipping.entrypoints.events import RULES, create_command_builders
 from shipping.entrypoints.grpc import ShippingServicer
 from shipping.entrypoints.http import create_router
 from shipping.handlers import (

@@ -17,7 +17,7 @@ from dockyard.errors import RejectedError
 from dockyard.messaging.outbox import Outbox
 from dockyard.participant.barrier import BarrierKey, Operation
 from dockyard.runtime.clock import Clock, IdGenerator
-from payment.choreography import RULES
+from payment.entrypoints.events import RULES
 
 # One row per barrier key: a duplicate that arrives before the payment is settled adds no second event.
 INSERT_DEFERRED_EVENTS = text(

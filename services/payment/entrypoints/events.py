@@ -11,19 +11,34 @@ from typing import Any
 from dockyard.choreography.event_handler import CommandBuilders, build_commands
 from dockyard.choreography.event_mapping import RuleMatch, match_rules, should_handle
 from dockyard.choreography.key_ordered_batches import split_by_key
+from dockyard.choreography.rules import ChoreographyRule, ServiceRules
 from dockyard.errors import DockyardError, RejectedError
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redelivery import AfterCommit
 from dockyard.participant.barrier import BarrierKey
 from dockyard.participant.unit_of_work import UnitOfWorkFactory
 from dockyard.runtime.clock import Clock
-from payment.choreography import RULES
 from payment.commands import BeginCommand, build_charge_command, build_refund_command
 from payment.domain import new_payment
 from payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
 from payment.payment_worker import QueuedPayment
 from payment.ports import UnitOfWork
 from shop.money import Money
+
+RULES = ServiceRules(
+    "payment",
+    (
+        ChoreographyRule(
+            on="StockDeducted",
+            effect="charge",
+            then="PaymentCharged",
+            on_rejection="PaymentRejected",
+            redacted_fields=("card",),
+        ),
+        ChoreographyRule(on="ShipmentRejected", effect="refund", then="PaymentRefunded"),
+        ChoreographyRule(on="ShipmentCancelled", effect="refund", then="PaymentRefunded"),
+    ),
+)
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[BeginCommand]:

@@ -2,11 +2,22 @@
 
 from dockyard.choreography.event_handler import CommandBuilders
 from dockyard.choreography.event_mapping import RuleMatch
+from dockyard.choreography.rules import ChoreographyRule, ServiceRules
 from dockyard.participant.barrier import Operation
 from dockyard.participant.commands import ParticipantCommand
 from dockyard.runtime.clock import Clock
 from shipping.domain import Address
 from shipping.handlers import BookShipment, ShippingAction, build_booking_command, build_completion_command
+
+RULES = ServiceRules(
+    "shipping",
+    (
+        ChoreographyRule(
+            on="PaymentCharged", effect="book-shipment", then="ShipmentBooked", on_rejection="ShipmentRejected"
+        ),
+        ChoreographyRule(on="CheckoutAborted", effect="cancel-booking", then="ShipmentCancelled"),
+    ),
+)
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[ParticipantCommand[ShippingAction]]:

@@ -13,14 +13,14 @@ from dockyard.choreography.event_mapping import CHECKOUTS_TOPIC
 from dockyard.choreography.rules import ServiceRules
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.participant.barrier import ExecutionMode, Operation
-from inventory import choreography as inventory_choreography
 from inventory import handlers as inventory
-from payment import choreography as payment_choreography
+from inventory.entrypoints import events as inventory_choreography
 from payment import commands
 from payment import handlers as payment
 from payment.domain import PaymentStatus, new_payment
-from shipping import choreography as shipping_choreography
+from payment.entrypoints import events as payment_choreography
 from shipping import handlers as shipping
+from shipping.entrypoints import events as shipping_choreography
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory

@@ -8,15 +8,13 @@ exception: it calls its provider later, in any order, and only then publishes th
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from dockyard.choreography.rules import ChoreographyRule, ServiceRules
+from dockyard.choreography import ActionRule, Publish, Rule
 from dockyard.participant.barrier import ExecutionMode, Operation
-from inventory import choreography as inventory
-from order import choreography as order_service
 from order.domain import Order
-from payment import choreography as payment
-from shipping import choreography as shipping
+from shop.checkout_events import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS
+from tests.shop_choreography import RULES
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.invariants import find_violation
 from tests.unit.checkout_model_checking.participant_model import (
@@ -27,22 +25,52 @@ from tests.unit.checkout_model_checking.participant_model import (
     deliver,
 )
 
-RULE_SETS: tuple[ServiceRules, ...] = (order_service.RULES, inventory.RULES, payment.RULES, shipping.RULES)
+
+class ModelRule(NamedTuple):
+    """A production rule, reduced to the names that the model's states contain. An empty name means no event."""
+
+    on: str
+    effect: str
+    operation: Operation = Operation.DO
+    then: str = ""
+    on_rejection: str = ""
+
+
+class ServiceRules(NamedTuple):
+    service: str
+    rules: Mapping[str, ModelRule]
+
+
+def _to_model_rule(rule: Rule) -> ModelRule:
+    on, then = rule.on.__name__, _event_name(rule.on_success)
+    if isinstance(rule, ActionRule):
+        return ModelRule(on, rule.action.name, Operation.DO, then, _event_name(rule.on_rejection))
+    return ModelRule(on, f"compensate {rule.action.name}", Operation.UNDO, then)
+
+
+def _event_name(publish: Publish[Any, Any] | None) -> str:
+    return publish.event_type.__name__ if publish else ""
+
+
+def _participant_rules(service: str) -> ServiceRules:
+    rules = [_to_model_rule(rule) for rule in RULES if rule.action.participant == service]
+    return ServiceRules(service, {rule.on: rule for rule in rules})
+
+
+ORDER_RULES = [
+    *(ModelRule(event.__name__, "confirm-order") for event in CONFIRMING_EVENTS),
+    *(ModelRule(event.__name__, "reject-order") for event in REJECTING_EVENTS),
+]
+RULE_SETS = (
+    ServiceRules("order", {rule.on: rule for rule in ORDER_RULES}),
+    *map(_participant_rules, ("inventory", "payment", "shipping")),
+)
 ORDER, PAYMENT = 0, 2
 PARTICIPANTS = range(1, len(RULE_SETS))
-PLACED, ABORTED = order_service.PUBLISHED_EVENTS
+PLACED, ABORTED = (event.__name__ for event in INITIAL_EVENTS)
 # Each service has one stream for its checkout events. Placed orders have an additional stream.
 ORDERS_STREAM = len(RULE_SETS)
 STREAMS = range(len(RULE_SETS) + 1)
-# The barrier operation that each effect performs.
-EFFECTS: Mapping[str, Operation] = {
-    "deduct-stock": Operation.DO,
-    "restock": Operation.UNDO,
-    "charge": Operation.DO,
-    "refund": Operation.UNDO,
-    "book-shipment": Operation.DO,
-    "cancel-booking": Operation.UNDO,
-}
 
 
 class ChoreographyFaultBudget(NamedTuple):
@@ -108,7 +136,7 @@ class ChoreographyModel:
                 yield from self._consume(node, service, rule_set, number)
         for name in sorted(node.deferred):
             settled = node._replace(deferred=node.deferred - {name})
-            yield from self._apply_rule(settled, PAYMENT, RULE_SETS[PAYMENT].rule_for(name), node_if_no_response=node)
+            yield from self._apply_rule(settled, PAYMENT, RULE_SETS[PAYMENT].rules[name], node_if_no_response=node)
         yield from self._aborts(node)
 
     def _consume(
@@ -121,24 +149,24 @@ class ChoreographyModel:
             yield from self._handle(_trim_streams(node._replace(offsets=offsets)), service, rule_set, stream[index])
         if node.budget.redeliveries:
             redelivered = node._replace(budget=node.budget._replace(redeliveries=node.budget.redeliveries - 1))
-            for event in sorted({event for event in stream[:index] if event in rule_set.consumed_events}):
+            for event in sorted({event for event in stream[:index] if event in rule_set.rules}):
                 yield from self._handle(redelivered, service, rule_set, event)
 
     def _handle(
         self, node: ChoreographyModelState, service: int, rule_set: ServiceRules, event: str
     ) -> Iterator[tuple[str, ChoreographyModelState]]:
-        if event not in rule_set.consumed_events:
+        if event not in rule_set.rules:
             yield f"{rule_set.service} ignores {event}", node
         elif service == PAYMENT:
             yield f"payment receives {event}", node._replace(deferred=node.deferred | {event})
         else:
-            yield from self._apply_rule(node, service, rule_set.rule_for(event))
+            yield from self._apply_rule(node, service, rule_set.rules[event])
 
     def _apply_rule(
         self,
         node: ChoreographyModelState,
         service: int,
-        rule: ChoreographyRule,
+        rule: ModelRule,
         node_if_no_response: ChoreographyModelState | None = None,
     ) -> Iterator[tuple[str, ChoreographyModelState]]:
         label = f"{RULE_SETS[service].service} runs {rule.effect} on {rule.on}"
@@ -151,7 +179,7 @@ class ChoreographyModel:
             else ParticipantBehaviour(barrier=self.behaviour.barrier, suspends=self.behaviour.suspends)
         )
         for participant, result in deliver(
-            node.participants[service - 1], EFFECTS[rule.effect], ExecutionMode.IMMEDIATE, behaviour
+            node.participants[service - 1], rule.operation, ExecutionMode.IMMEDIATE, behaviour
         ):
             before = node_if_no_response if result == NO_RESPONSE and node_if_no_response else node
             updated = before._replace(participants=_replace_item(before.participants, service - 1, participant))
@@ -226,10 +254,7 @@ def _trim_streams(node: ChoreographyModelState) -> ChoreographyModelState:
     streams = list(node.streams)
     for number, stream in enumerate(streams):
         for service, rule_set in enumerate(RULE_SETS):
-            while (
-                offsets[number][service] < len(stream)
-                and stream[offsets[number][service]] not in rule_set.consumed_events
-            ):
+            while offsets[number][service] < len(stream) and stream[offsets[number][service]] not in rule_set.rules:
                 offsets[number][service] += 1
         if not node.budget.redeliveries:
             consumed = min(offsets[number])

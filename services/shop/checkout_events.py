@@ -1,0 +1,66 @@
+"""The parts of the choreographed checkout's rules that several services share. See docs/coordination.md."""
+
+from typing import Any
+
+from dockyard import RejectedError, Transaction
+from dockyard.choreography import Publish
+from dockyard.grpc.protobuf_mapping import to_timestamp
+from shop.events.v1 import events_pb2 as events
+from shop.topics import CHECKOUTS
+
+CHOREOGRAPHED = "choreographed"
+
+# The order service publishes the first two. It confirms or rejects the order on the others.
+INITIAL_EVENTS = (events.OrderPlaced, events.CheckoutAborted)
+CONFIRMING_EVENTS = (events.ShipmentBooked,)
+REJECTING_EVENTS = (events.StockRejected, events.StockReturned)
+
+# The events that start a step, and carry the order's data.
+ForwardEvent = events.OrderPlaced | events.StockDeducted | events.PaymentCharged
+RejectionEvent = events.StockRejected | events.PaymentRejected | events.ShipmentRejected
+CompensatedEvent = events.ShipmentCancelled | events.PaymentRefunded | events.StockReturned
+
+
+def is_choreographed(event: events.OrderPlaced) -> bool:
+    """Return whether an order's checkout advances through events. Otherwise the order service sends commands."""
+    return event.coordination == CHOREOGRAPHED
+
+
+def get_checkout(event: ForwardEvent) -> events.Checkout:
+    """Return the order's data from an event that starts a step."""
+    if not isinstance(event, events.OrderPlaced):
+        return event.checkout
+    return events.Checkout(
+        order_id=event.order_id,
+        customer_id=event.customer_id,
+        lines=event.lines,
+        total=event.total,
+        card=event.card,
+        ship_to=event.ship_to,
+        time_left_ms=event.time_left_ms,
+    )
+
+
+def time_left(event: ForwardEvent) -> float | None:
+    """Return how many seconds after this event the order service aborts the checkout, or None if it never does."""
+    return get_checkout(event).time_left_ms / 1000 or None
+
+
+def publish_rejection(event_type: type[RejectionEvent]) -> Publish[Any, RejectedError]:
+    """Declare the event that reports a rejected step with the rejection's code and message."""
+
+    def build(tx: Transaction, cause: ForwardEvent, error: RejectedError) -> RejectionEvent:
+        return event_type(order_id=tx.id, code=error.code, message=error.message, at=to_timestamp(tx.now))
+
+    return Publish(CHECKOUTS, event_type, build)
+
+
+def publish_compensation(event_type: type[CompensatedEvent]) -> Publish[Any, Any]:
+    """Declare the event that reports a compensated step, and passes on the reason why the checkout failed."""
+
+    def build(
+        tx: Transaction, cause: RejectionEvent | CompensatedEvent | events.CheckoutAborted, result: object
+    ) -> CompensatedEvent:
+        return event_type(order_id=tx.id, code=cause.code, message=cause.message, at=to_timestamp(tx.now))
+
+    return Publish(CHECKOUTS, event_type, build)
