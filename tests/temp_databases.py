@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
 
-from dockyard.db.migrate import migrate
+from dockyard.db.schema import migrate
 
 T = TypeVar("T")
 

@@ -1,4 +1,4 @@
-"""The entry point of a service process: `python -m dockyard PACKAGE [migrate]`."""
+"""The entry point of a service process: `python -m dockyard PACKAGE [migrate | revision MESSAGE]`."""
 
 import sys
 from importlib import import_module
@@ -11,7 +11,7 @@ def main() -> int:
     """Run or migrate the service that the module `PACKAGE.main` declares, and return the exit code."""
     package = sys.argv[1] if len(sys.argv) > 1 else ""
     if not package.isidentifier() or find_spec(package) is None or find_spec(f"{package}.main") is None:
-        sys.stderr.write("usage: python -m dockyard PACKAGE [migrate], where PACKAGE has a module named main\n")
+        sys.stderr.write("usage: python -m dockyard PACKAGE [migrate | revision MESSAGE] (it runs PACKAGE.main)\n")
         return 2
     module = import_module(f"{package}.main")
     return serve.main(module.service.process if hasattr(module, "service") else module.PROCESS, sys.argv[2:])

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from dockyard.db.migrate import ADVISORY_LOCK
 from dockyard.db.postgres import connect
+from dockyard.db.schema import ADVISORY_LOCK
 from dockyard_cli.local.database_provisioning import admin_connection, upsert_role
 
 # Runs as the database owner while the migration lock is held. Each table therefore either exists already (GRANT) or is

@@ -6,11 +6,11 @@ from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
 from dockyard.runtime.envelope_encryption import KEY_PATTERN
-from dockyard.runtime.settings import RetentionSettings
+from dockyard.runtime.settings import ServiceSettings
 from order.choreography import DEADLINE_SECONDS
 
 
-class OrderSettings(RetentionSettings):
+class OrderSettings(ServiceSettings):
     """The order service's settings, read from `DOCKYARD_ORDER_*` environment variables at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_ORDER_")

@@ -10,7 +10,7 @@ from fastapi import APIRouter, FastAPI
 from dockyard.cluster.lease_store_factory import open_lease_store
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.database import Database
-from dockyard.db.migrate import check_schema
+from dockyard.db.schema import check_schema
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder
 from dockyard.grpc.server import create_server
 from dockyard.http.app import create_admin_app, create_app

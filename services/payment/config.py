@@ -4,10 +4,10 @@ from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
 from dockyard.runtime.envelope_encryption import KEY_PATTERN
-from dockyard.runtime.settings import ParticipantSettings
+from dockyard.runtime.settings import ServiceSettings
 
 
-class PaymentSettings(ParticipantSettings):
+class PaymentSettings(ServiceSettings):
     """Settings of the payment service, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_PAYMENT_")

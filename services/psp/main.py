@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 from dockyard.db.database import Database
-from dockyard.db.migrate import check_schema
+from dockyard.db.schema import check_schema
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import IdGenerator, SystemClock

@@ -3,10 +3,10 @@
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.runtime.settings import ParticipantSettings
+from dockyard.runtime.settings import ServiceSettings
 
 
-class ShippingSettings(ParticipantSettings):
+class ShippingSettings(ServiceSettings):
     """Settings of the shipping service, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_SHIPPING_")

@@ -11,12 +11,13 @@ from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import rows
 
 RETENTION_DOC = (Path(__file__).parents[2] / "docs/data-retention.md").read_text()
-TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() AND tablename <> 'alembic_version'"
+TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() AND tablename !~ '_version$'"
 
 
 def documented_tables(service: str) -> set[str]:
     lines = re.findall(r"^\| ([a-z, ]+) \| (`[^|]+`) \|", RETENTION_DOC, re.MULTILINE)
-    return {table for services, tables in lines if service in services for table in re.findall(r"`(\w+)`", tables)}
+    cells = [tables for services, tables in lines if services == "all" or service in services]
+    return {table for tables in cells for table in re.findall(r"`(\w+)`", tables)}
 
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)

@@ -18,8 +18,8 @@ from dockyard.choreography.rules import ServiceRules
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.db.migrate import check_schema
 from dockyard.db.purge import PurgeTask
+from dockyard.db.schema import check_schema
 from dockyard.errors import DockyardError
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import Router, create_admin_app, create_app
@@ -53,11 +53,11 @@ from dockyard.runtime.certificates import get_certificate_store
 from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
 from dockyard.runtime.failpoints import declare
 from dockyard.runtime.request_context import Priority
-from dockyard.runtime.settings import ParticipantSettings
+from dockyard.runtime.settings import ServiceSettings
 from dockyard.service.serve import BackgroundTask, ServiceComponents, ServiceDefinition
 from shop.topics import TOPICS
 
-S = TypeVar("S", bound=ParticipantSettings)
+S = TypeVar("S", bound=ServiceSettings)
 U = TypeVar("U", bound=PostgresUnitOfWork)
 C = TypeVar("C", bound=IdempotentCommand)
 R = TypeVar("R")
@@ -344,7 +344,7 @@ class ParticipantDefinition(Generic[S, P]):
         )
 
 
-async def _open_broker(settings: ParticipantSettings, exit_stack: AsyncExitStack) -> RedisStreamsBroker | None:
+async def _open_broker(settings: ServiceSettings, exit_stack: AsyncExitStack) -> RedisStreamsBroker | None:
     if not settings.redis_url:
         return None
     broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)

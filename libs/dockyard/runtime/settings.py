@@ -108,7 +108,7 @@ class DatabaseSettings(Settings):
 
 
 class ServiceSettings(DatabaseSettings):
-    """The settings that all services share: ports, database, Redis, TLS, logging and shutdown."""
+    """The settings that all services share: ports, database, Redis, TLS, logging, shutdown and retention."""
 
     redis_url: str = Field(
         default="",
@@ -133,7 +133,7 @@ class ServiceSettings(DatabaseSettings):
     root_path: str = Field(
         default="",
         pattern=r"^(/[A-Za-z0-9._~-]+)*$",
-        description="Path prefix that a proxy strips before it forwards to the REST API, such as `/shop`.",
+        description="Path prefix that a proxy strips before it forwards to the REST API, such as `/api`.",
     )
     forwarded_allow_ips: str = Field(
         default="127.0.0.1",
@@ -143,7 +143,7 @@ class ServiceSettings(DatabaseSettings):
     cors_origins: str = Field(
         default="",
         description="Comma-separated origins that may call the REST API from a browser, such as"
-        " `https://shop.example`. If empty, CORS is disabled.",
+        " `https://app.example`. If empty, CORS is disabled.",
     )
     http_body_timeout_seconds: float = Field(
         default=30, gt=0, le=3600, description="How long a client may take to send a request body."
@@ -191,27 +191,6 @@ class ServiceSettings(DatabaseSettings):
         pattern=r"^(etcd://[^/]+)?$",
         description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
     )
-    failpoint: str = Field(
-        default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
-    )
-
-    @field_validator("redis_namespace")
-    @classmethod
-    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
-        # There is no default: two installations that shared it would execute each other's orders.
-        if info.data.get("redis_url") and not namespace:
-            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
-        return namespace
-
-    @property
-    def grpc_connection_options(self) -> GrpcServerConnectionOptions:
-        """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
-        return GrpcServerConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
-
-
-class RetentionSettings(ServiceSettings):
-    """The settings for how long a service keeps idempotency keys and order history, and how often it purges."""
-
     idempotency_key_retention_days: float = Field(
         default=7,
         gt=0,
@@ -222,21 +201,16 @@ class RetentionSettings(ServiceSettings):
         default=90,
         gt=0,
         le=3650,
-        description="How long the timeline and deduplication records of a finished order are stored. Must be longer"
-        " than any order takes, and the same in all services.",
+        description="How long the timeline and deduplication records of a finished transaction are stored. Must be"
+        " longer than any transaction takes, and the same in all services.",
     )
     purge_interval_seconds: float = Field(
         default=60, gt=0, le=86_400, description="Interval between purges of expired records."
     )
-
-
-class ParticipantSettings(RetentionSettings):
-    """The settings of a service that takes part in distributed transactions: coordinator address and timeouts."""
-
     coordinator_address: str = Field(
         default="",
-        description="`host:port` of the order service's gRPC API. If empty, expired holds are not resolved and the"
-        " records of finished orders are not purged.",
+        description="`host:port` of the coordinator's gRPC API. If empty, expired holds are not resolved and the"
+        " records of finished transactions are not purged.",
     )
     hold_lease_seconds: float = Field(
         default=60,
@@ -255,6 +229,22 @@ class ParticipantSettings(RetentionSettings):
     hold_resolve_interval_seconds: float = Field(
         default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
     )
+    failpoint: str = Field(
+        default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
+    )
+
+    @field_validator("redis_namespace")
+    @classmethod
+    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
+        # There is no default: two installations that shared it would execute each other's commands.
+        if info.data.get("redis_url") and not namespace:
+            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
+        return namespace
+
+    @property
+    def grpc_connection_options(self) -> GrpcServerConnectionOptions:
+        """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
+        return GrpcServerConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
 
 
 def load_settings(cls: type[S]) -> S:

@@ -45,6 +45,7 @@ SAGA_DDL = (
     """,
     "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'compensating')",
     "CREATE INDEX sagas_parked ON sagas (updated_at) WHERE status = 'parked'",
+    "CREATE INDEX sagas_parked_by_id ON sagas (saga_id) WHERE status = 'parked'",
     """
     CREATE TABLE saga_log (
         saga_id text COLLATE "C" NOT NULL,

@@ -24,8 +24,9 @@ import grpc
 import uvloop
 from fastapi import FastAPI
 from opentelemetry import trace
+from sqlalchemy import MetaData
 
-from dockyard.db.migrate import migrate
+from dockyard.db.schema import create_revision, migrate
 from dockyard.errors import DockyardError, StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime import failpoints
@@ -99,15 +100,17 @@ class ServiceDefinition(Generic[S]):
     Attributes:
         name: The service's name, as in `python -m dockyard NAME`.
         settings: The settings class.
-        migrations: The directory of database migrations.
+        migrations: The directory of database migrations, if the service has tables of its own.
         build: Takes the settings and returns an async context manager that opens the service's resources, yields its
             components and closes the resources.
+        metadata: The metadata of the service's SQLAlchemy models, from which migrations are generated.
     """
 
     name: str
     settings: type[S]
-    migrations: Path
+    migrations: Path | None
     build: ServiceFactory[S]
+    metadata: MetaData | None = None
 
     def __post_init__(self) -> None:
         """Exit with a usage hint if the service's module is run directly, which would otherwise do nothing."""
@@ -117,19 +120,33 @@ class ServiceDefinition(Generic[S]):
 
 
 def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
-    """Run a service, or migrate its database if the argument is `migrate`, and return the exit code."""
-    if arguments not in ([], ["migrate"]):
-        return _report_error(f"usage: python -m dockyard {service.name} [migrate]", EXIT_SETTINGS)
+    """Run a service, migrate its database or generate a migration, and return the exit code."""
     try:
-        if arguments:
-            url = load_database_url(service.settings)
-            configure_logging(service.name, "INFO")
-            return _run(service.name, lambda: migrate(url, service.migrations))
-        settings = load_settings(service.settings)
-        configure_logging(service.name, settings.log_level)
-        tracer_provider = create_tracer_provider(service.name)
+        match arguments:
+            case []:
+                return _start(service)
+            case ["migrate"]:
+                url = load_database_url(service.settings)
+                configure_logging(service.name, "INFO")
+                return _run(service.name, lambda: migrate(url, service.migrations))
+            case ["revision", message]:
+                return _run(service.name, lambda: _write_revision(service, message))
     except (InvalidSettingsError, TracingConfigError) as error:
         return _report_error(f"{service.name}: {error}", EXIT_SETTINGS)
+    return _report_error(f"usage: python -m dockyard {service.name} [migrate | revision MESSAGE]", EXIT_SETTINGS)
+
+
+async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
+    if service.metadata is None or service.migrations is None:
+        raise InvalidSettingsError("to generate a migration, pass `metadata` and `migrations` to `Service`")
+    path = await create_revision(load_database_url(service.settings), service.metadata, service.migrations, message)
+    sys.stdout.write(f"wrote {path}; review it before you migrate\n")
+
+
+def _start(service: ServiceDefinition[S]) -> int:
+    settings = load_settings(service.settings)
+    configure_logging(service.name, settings.log_level)
+    tracer_provider = create_tracer_provider(service.name)
     failpoints.arm(settings.failpoint)
     trace.set_tracer_provider(tracer_provider)
     try:

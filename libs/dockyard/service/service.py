@@ -14,7 +14,7 @@ from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
-from dockyard.db.migrate import check_schema
+from dockyard.db.schema import check_schema
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.http.json_bodies import StrictJsonRoute
@@ -288,7 +288,7 @@ class Service(Generic[S]):
     @property
     def process(self) -> ServiceDefinition[S]:
         """The definition from which `python -m dockyard` runs or migrates the service."""
-        return ServiceDefinition(self.name, self.settings_class, self.migrations, self._build)  # type: ignore[arg-type, unused-ignore]
+        return ServiceDefinition(self.name, self.settings_class, self.migrations, self._build, self.metadata)
 
     @asynccontextmanager
     async def _open(self, settings: S, clock: Clock, safeguards: SafeguardFactories) -> AsyncIterator[ServiceContext]:
@@ -296,7 +296,7 @@ class Service(Generic[S]):
             raise RuntimeError(f"the service {self.name} is already running in this process")
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
-                await check_schema(self.context.database, self.migrations)  # type: ignore[arg-type, unused-ignore]
+                await check_schema(self.context.database, self.migrations)
                 for resource in self._resources:
                     await resource.open(self.context)
                 yield self.context

@@ -6,7 +6,7 @@ from pathlib import Path
 from asyncpg import PostgresError
 from sqlalchemy.exc import SQLAlchemyError
 
-from dockyard.db.migrate import PreReleaseSchemaError, migrate
+from dockyard.db.schema import SchemaMismatchError, migrate
 from dockyard.errors import StartupError
 from dockyard.topology import SERVICES
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -18,7 +18,7 @@ async def migrate_all(urls: Mapping[str, str], report: Callable[[str], None], ho
     Args:
         urls: The URLs of the databases to migrate, by service name.
         report: Called with a progress message that names the migrated services, if there are any.
-        home: The data directory to name in the error message if its databases are too old to migrate. None if the
+        home: The data directory to name in the error message if its databases cannot be migrated. None if the
             databases are stored elsewhere.
 
     Raises:
@@ -29,10 +29,9 @@ async def migrate_all(urls: Mapping[str, str], report: Callable[[str], None], ho
     try:
         migrated = [service.name for service in services if await migrate(urls[service.name], service.migrations)]
     except (PostgresError, SQLAlchemyError, StartupError, OSError) as error:
-        if home and isinstance(error, PreReleaseSchemaError):
+        if home and isinstance(error, SchemaMismatchError):
             raise HostEnvironmentError(
-                f"{home} contains data of a pre-release version, which cannot be migrated:"
-                " delete that directory, or choose another one with --home"
+                f"{error}. To start again without data, delete {home}, or choose another directory with --home"
             ) from error
         raise HostEnvironmentError(
             f"the schemas could not be migrated: {str(error) or type(error).__name__}"

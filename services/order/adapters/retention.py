@@ -12,7 +12,7 @@ from dockyard.db.database import Database
 from dockyard.db.purge import PurgeTask, purge_by_id_range
 from dockyard.participant.retention import ORDER_ID_PREFIX, idempotency_key_purge
 from dockyard.runtime.clock import Clock
-from dockyard.runtime.settings import RetentionSettings
+from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga.retention import PURGE_ENDED_SAGAS
 
 # Decided orders that have no unfinished saga or choreography. A later cancellation is a separate transaction, which
@@ -66,7 +66,7 @@ class FinishedOrderLookup:
             return (await connection.execute(SELECT_FINISHED_ORDERS, {"order_ids": list(transaction_ids)})).column()
 
 
-def build_purge_tasks(database: Database, settings: RetentionSettings, clock: Clock) -> Sequence[PurgeTask]:
+def build_purge_tasks(database: Database, settings: ServiceSettings, clock: Clock) -> Sequence[PurgeTask]:
     """Build the background tasks that purge expired idempotency keys, sagas and choreographies."""
     retention_days = settings.transaction_history_retention_days
     steps_by_kind = {

@@ -10,7 +10,7 @@ import asyncpg
 import pytest
 import pytest_asyncio
 
-from dockyard.db.migrate import migrate
+from dockyard.db.schema import migrate
 from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
 from dockyard_cli.local.errors import HostEnvironmentError
 

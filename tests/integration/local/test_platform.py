@@ -3,7 +3,6 @@
 import json
 import os
 import secrets
-import shutil
 import signal
 import subprocess
 import sys
@@ -219,24 +218,6 @@ async def test_down_stops_all_processes_and_preserves_data_and_state(isolated: L
     connection = await asyncpg.connect(isolated.database_urls["psp"])
     assert await connection.fetchval("SELECT to_regclass('marker') IS NOT NULL")
     await connection.close()
-
-
-async def test_pre_release_data_directory_is_rejected(isolated: LocalPlatform) -> None:
-    isolated.up(PSP_ONLY)
-    connection = await asyncpg.connect(isolated.database_urls["psp"])
-    await connection.execute(
-        "UPDATE alembic_version SET version_num = '0001'; COMMENT ON TABLE alembic_version IS NULL"
-    )
-    await connection.close()
-    isolated.down()
-
-    with pytest.raises(
-        HostEnvironmentError, match="pre-release version, which cannot be migrated: delete that directory"
-    ):
-        isolated.up(PSP_ONLY)
-
-    shutil.rmtree(isolated.home.path)
-    isolated.up(PlatformOptions(port_offset=private_port_offset(3), services=("psp",)))
 
 
 def test_two_instances_run_side_by_side(

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlsplit
 import asyncpg
 import pytest
 
-from dockyard.db.migrate import migrate
+from dockyard.db.schema import migrate
 from dockyard.runtime.clock import SystemClock
 from dockyard.topology import SERVICES
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory

@@ -19,13 +19,13 @@ from dockyard.participant.queries import AuditTrailAndHoldQueries
 from dockyard.participant.service_assembly import EventHandler, ParticipantResources
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
-from dockyard.runtime.settings import ParticipantSettings
+from dockyard.runtime.settings import ServiceSettings
 from tests.waiting import until
 
 LEASE_MS = 60_000
 POOL_SIZE = 8
 
-S = TypeVar("S", bound=ParticipantSettings)
+S = TypeVar("S", bound=ServiceSettings)
 C = TypeVar("C", bound=IdempotentCommand)
 D = TypeVar("D")
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from sqlalchemy import text
 
 from dockyard.db.database import Database
-from dockyard.db.migrate import check_schema, migrate
+from dockyard.db.schema import check_schema, migrate
 from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import SystemClock
 from dockyard.topology import HOST

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import asyncpg
 import pytest
+from sqlalchemy import Column, Integer, MetaData, Table, Text
 
 from dockyard.db.database import Database
-from dockyard.db.migrate import PreReleaseSchemaError, SchemaMismatchError, check_schema, migrate
+from dockyard.db.schema import SchemaMismatchError, check_schema, create_revision, find_schema_differences, migrate
 from dockyard.errors import StartupError
-from psp.main import MIGRATIONS
 from tests.conftest import DatabaseFactory
 
 SCRIPT = """
@@ -67,7 +67,8 @@ async def test_incompatible_newer_schema_fails_the_check(make_database: Database
 async def test_older_schema_fails_the_check_until_migrated(make_database: DatabaseFactory, tmp_path: Path) -> None:
     after = write_migrations(tmp_path / "after", 2)
     url = await make_database("lamps")
-    with pytest.raises(SchemaMismatchError, match="revision none, but this version needs 0002"):
+    await migrate(url)
+    with pytest.raises(SchemaMismatchError, match="service schema revision none, but this version needs 0002"):
         await _check(url, after)
 
     await migrate(url, write_migrations(tmp_path / "before", 1))
@@ -80,27 +81,53 @@ async def test_older_schema_fails_the_check_until_migrated(make_database: Databa
     await _check(url, after)
 
 
-@pytest.mark.parametrize(("revision", "comment"), [("0001", "NULL"), ("0001", "'0001'"), ("0010", "'0007'")])
-async def test_pre_release_database_is_rejected(revision: str, comment: str, make_database: DatabaseFactory) -> None:
-    url = await make_database("old")
-    connection = await asyncpg.connect(url)
-    await connection.execute(
-        f"CREATE TABLE alembic_version AS SELECT text '{revision}' AS version_num;"
-        f"COMMENT ON TABLE alembic_version IS {comment}"
-    )
-    await connection.close()
+async def test_framework_tables_have_their_own_history(make_database: DatabaseFactory) -> None:
+    url = await make_database("lamps")
+    with pytest.raises(SchemaMismatchError, match="framework schema revision none"):
+        await _check(url, None)
 
-    for use in (migrate, _check):
-        with pytest.raises(PreReleaseSchemaError, match="cannot be migrated: replace it with an empty database"):
-            await use(url, MIGRATIONS)
+    assert await migrate(url)
+    assert not await migrate(url)
+    await _check(url, None)
+
+    await _execute(url, "UPDATE dockyard_version SET version_num = 'v999'")
+    await _check(url, None)
+    await _execute(url, "COMMENT ON TABLE dockyard_version IS 'oldest_code=v999'")
+    with pytest.raises(SchemaMismatchError, match="framework schema revision v999, which is incompatible"):
+        await _check(url, None)
+
+
+async def test_existing_table_with_a_framework_name_is_reported(make_database: DatabaseFactory) -> None:
+    url = await make_database("lamps")
+    await _execute(url, "CREATE TABLE outbox ()")
+
+    with pytest.raises(SchemaMismatchError, match=r'"outbox" already exists.*rename that table'):
+        await migrate(url)
+    with pytest.raises(SchemaMismatchError, match="has a table named inbox"):
+        await find_schema_differences(await make_database("empty"), Table("inbox", MetaData()).metadata, None)
+
+
+async def test_generated_migrations_create_the_models_tables(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    url, directory = await make_database("lamps"), tmp_path / "migrations"
+    lamps = Table("lamps", MetaData(), Column("id", Integer, primary_key=True))
+    first = await create_revision(url, lamps.metadata, directory, "add lamps")
+    lamps.append_column(Column("colour", Text(collation="C")))
+    assert [change[0] for change in await find_schema_differences(url, lamps.metadata, directory)] == ["add_column"]
+
+    second = await create_revision(url, lamps.metadata, directory, "add colour")
+
+    assert [first.name, second.name] == ["v1_add_lamps.py", "v2_add_colour.py"]
+    assert await find_schema_differences(url, lamps.metadata, directory) == []
+    assert await migrate(url, directory), "generating and comparing leave the database unchanged"
+    await _execute(url, "SELECT colour FROM lamps; SELECT FROM outbox")
 
 
 @pytest.mark.parametrize("is_prepared", [True, False])
 async def test_blocked_migration_times_out_and_names_the_blocker(
     is_prepared: bool, make_database: DatabaseFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("dockyard.db.migrate.LOCK_TIMEOUT_MS", 50)
-    monkeypatch.setattr("dockyard.db.migrate.LOCK_RETRY_DELAY_SECONDS", 0.01)
+    monkeypatch.setattr("dockyard.db.schema.LOCK_TIMEOUT_MS", 50)
+    monkeypatch.setattr("dockyard.db.schema.LOCK_RETRY_DELAY_SECONDS", 0.01)
     url, after = await make_database("lamps"), write_migrations(tmp_path / "after", 2)
     await migrate(url, write_migrations(tmp_path / "before", 1))
     script = after / "versions" / "0002_lamps.py"
@@ -119,12 +146,20 @@ async def test_blocked_migration_times_out_and_names_the_blocker(
     assert await _revision(url) == "0002"
 
 
-async def _check(url: str, migrations: Path) -> None:
+async def _check(url: str, migrations: Path | None) -> None:
     database = Database.open(url, 1, "test")
     try:
         await check_schema(database, migrations)
     finally:
         await database.close()
+
+
+async def _execute(url: str, statement: str) -> None:
+    connection = await asyncpg.connect(url)
+    try:
+        await connection.execute(statement)
+    finally:
+        await connection.close()
 
 
 async def _revision(url: str) -> str:

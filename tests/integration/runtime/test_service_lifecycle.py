@@ -19,7 +19,7 @@ SERVICE_SCRIPT = """
 import asyncio, os, resource, signal, sys
 from contextlib import asynccontextmanager
 from pathlib import Path
-from dockyard.db.migrate import SchemaMismatchError
+from dockyard.db.schema import SchemaMismatchError
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
 from dockyard.runtime.settings import ServiceSettings

@@ -1,6 +1,6 @@
-"""The Alembic environment of all services. `dockyard.db.migrate` passes it a connection in an open transaction."""
+"""The Alembic environment. `dockyard.db.schema` passes it its options and a connection in an open transaction."""
 
 from alembic import context
 
-context.configure(connection=context.config.attributes["connection"])
+context.configure(**context.config.attributes["options"])
 context.run_migrations()

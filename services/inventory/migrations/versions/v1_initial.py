@@ -1,9 +1,6 @@
-"""The inventory database's first migration: products, stock deductions, outbox, inbox and idempotency records."""
+"""The inventory database's first migration: products, stock deductions."""
 
 from alembic import op
-
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from dockyard.participant.postgres_barrier import BARRIER_DDL
 
 revision = "v1"
 down_revision = None
@@ -40,6 +37,5 @@ INVENTORY_DDL = (
 
 
 def upgrade() -> None:
-    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, INVENTORY_DDL):
-        for statement in statements:
-            op.execute(statement)
+    for statement in INVENTORY_DDL:
+        op.execute(statement)

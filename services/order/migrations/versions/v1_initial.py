@@ -1,13 +1,6 @@
-"""The order database's initial migration: event store, sagas, read models, audit log, outbox, inbox, idempotency."""
+"""The order database's initial migration: read models, choreographies and operator actions."""
 
 from alembic import op
-
-from dockyard.cluster.postgres_lease_store import LEASES_DDL
-from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
-from dockyard.eventsourcing.store import EVENTS_DDL
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from dockyard.participant.postgres_barrier import BARRIER_DDL
-from dockyard.saga.postgres_log import SAGA_DDL
 
 revision = "v1"
 down_revision = None
@@ -100,24 +93,12 @@ ADMIN_DDL = (
     """,
     # For the admin API's lists. The last predicate uses only a column that never changes, which keeps updates of the
     # read model cheap.
-    "CREATE INDEX sagas_parked_by_id ON sagas (saga_id) WHERE status = 'parked'",
     "CREATE INDEX choreographies_by_id ON choreographies (order_id) WHERE status <> 'ended'",
     "CREATE INDEX order_view_naive ON order_view (order_id) WHERE coordination = 'naive'",
 )
 
 
 def upgrade() -> None:
-    for statements in (
-        EVENTS_DDL,
-        PROJECTIONS_DDL,
-        SAGA_DDL,
-        LEASES_DDL,
-        OUTBOX_DDL,
-        INBOX_DDL,
-        BARRIER_DDL,
-        READ_MODELS_DDL,
-        CHOREOGRAPHIES_DDL,
-        ADMIN_DDL,
-    ):
+    for statements in (READ_MODELS_DDL, CHOREOGRAPHIES_DDL, ADMIN_DDL):
         for statement in statements:
             op.execute(statement)

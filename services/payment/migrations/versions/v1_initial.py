@@ -1,9 +1,6 @@
-"""The payment database's initial migration: accounts, payments, ledger, outbox, inbox and idempotency records."""
+"""The payment database's initial migration: accounts, payments, ledger."""
 
 from alembic import op
-
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from dockyard.participant.postgres_barrier import BARRIER_DDL
 
 revision = "v1"
 down_revision = None
@@ -80,6 +77,5 @@ PAYMENT_DDL = (
 
 
 def upgrade() -> None:
-    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, PAYMENT_DDL):
-        for statement in statements:
-            op.execute(statement)
+    for statement in PAYMENT_DDL:
+        op.execute(statement)

@@ -1,9 +1,6 @@
-"""The shipping database's first migration: carriers, capacity, shipments, outbox, inbox and idempotency records."""
+"""The shipping database's first migration: carriers, capacity, shipments."""
 
 from alembic import op
-
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from dockyard.participant.postgres_barrier import BARRIER_DDL
 
 revision = "v1"
 down_revision = None
@@ -58,6 +55,5 @@ SHIPPING_DDL = (
 
 
 def upgrade() -> None:
-    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, SHIPPING_DDL):
-        for statement in statements:
-            op.execute(statement)
+    for statement in SHIPPING_DDL:
+        op.execute(statement)

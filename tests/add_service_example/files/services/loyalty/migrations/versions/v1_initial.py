@@ -2,9 +2,6 @@
 
 from alembic import op
 
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from dockyard.participant.postgres_barrier import BARRIER_DDL
-
 revision = "v1"
 down_revision = None
 
@@ -25,6 +22,5 @@ LOYALTY_DDL = (
 
 
 def upgrade() -> None:
-    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, LOYALTY_DDL):
-        for statement in statements:
-            op.execute(statement)
+    for statement in LOYALTY_DDL:
+        op.execute(statement)

@@ -1,0 +1,34 @@
+"""Create the framework's tables."""
+
+from alembic import op
+
+from dockyard.cluster.postgres_lease_store import LEASES_DDL
+from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
+from dockyard.eventsourcing.store import EVENTS_DDL
+from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from dockyard.participant.postgres_barrier import BARRIER_DDL
+from dockyard.saga.postgres_log import SAGA_DDL
+
+revision = "v1"
+down_revision = None
+
+STATEMENTS = (
+    # Cluster membership
+    *LEASES_DDL,
+    # Messaging
+    *OUTBOX_DDL,
+    *INBOX_DDL,
+    # Event sourcing
+    *EVENTS_DDL,
+    *PROJECTIONS_DDL,
+    # Participants
+    *BARRIER_DDL,
+    # Coordinators
+    *SAGA_DDL,
+)
+
+
+def upgrade() -> None:
+    """Run the statements in order."""
+    for statement in STATEMENTS:
+        op.execute(statement)
