@@ -14,14 +14,32 @@
     │   └── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
     └── InDoubtError                     The outcome is unknown. Query it, or retry with the same idempotency key.
 
-`libs.edge` maps these classes to HTTP and gRPC status codes, with one table for each protocol. A test checks that both
-tables cover every class. See docs/patterns.md.
+Raise them in routes, servicers and handlers: the framework converts them to HTTP problem details and gRPC statuses, and
+a gRPC client raises the same class again. Give an error its own `code`, as in
+`RejectedError("no room is free", code="no-rooms")`, so that programs can tell the cases apart.
 """
 
 import math
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, ClassVar
+
+__all__ = [
+    "ConflictError",
+    "DockyardError",
+    "IdempotencyKeyReusedError",
+    "InDoubtError",
+    "InvalidRequestError",
+    "LockTimeoutError",
+    "NotFoundError",
+    "OverloadedError",
+    "RateLimitedError",
+    "RejectedError",
+    "RequestInProgressError",
+    "StartupError",
+    "TransactionExpiredError",
+    "UnavailableError",
+]
 
 _NO_DETAILS: Mapping[str, str] = MappingProxyType({})
 
@@ -60,7 +78,7 @@ class InvalidRequestError(DockyardError):
     """An error for a malformed request, which the client must correct before sending it again.
 
     Attributes:
-        fields: Maps the path of each invalid field, such as "lines.0.sku", to the requirement that it violates.
+        fields: Maps the path of each invalid field, such as "guests.0.name", to the requirement that it violates.
     """
 
     default_code = "invalid-request"
@@ -115,7 +133,7 @@ class IdempotencyKeyReusedError(DockyardError):
 
 
 class RejectedError(DockyardError):
-    """An error for a final business rejection, such as a declined card. A retry would be rejected too."""
+    """An error for a final business rejection, such as a fully booked hotel. A retry would be rejected too."""
 
     default_code = "rejected"
 

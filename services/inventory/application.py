@@ -12,7 +12,7 @@ from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.commands import ParticipantCommand
 from dockyard.participant.idempotency_keys import IdempotencyKeyStore
 from dockyard.telemetry.tracing import current_traceparent
-from dockyard.validation import FIELD_CONSTRAINTS, validate_field
+from dockyard.validation import TRANSACTION_ID
 from inventory.domain import DeductionLine, Product
 from inventory.handlers import (
     CreateProducts,
@@ -24,6 +24,7 @@ from inventory.handlers import (
     build_deduct_command,
 )
 from inventory.ports import Queries
+from shop.fields import ID
 
 # The maximum number of SKUs that one request can look up.
 LOOKUP_SKUS_MAX = 5000
@@ -69,7 +70,7 @@ class InventoryApplicationService:
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
         """Return the audit trail of what the inventory service did for a business transaction, such as an order."""
-        return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
+        return await self._queries.get_trail(TRANSACTION_ID.check("transaction_id", transaction_id))
 
     async def create_products(self, key: str, products: Sequence[Product]) -> list[Product]:
         """Create products, or update the name and price of existing ones, and return their current state.
@@ -85,12 +86,12 @@ class InventoryApplicationService:
 
     async def receive_stock(self, key: str, sku: str, quantity: int) -> Product:
         """Add a delivery to a product's stock, once per idempotency key, and return the product."""
-        await self._submit(key, "receive-stock", (sku, quantity), ReceiveStock(validate_field("sku", sku), quantity))
+        await self._submit(key, "receive-stock", (sku, quantity), ReceiveStock(ID.check("sku", sku), quantity))
         return await self._queries.get_product(sku)
 
     async def get_product(self, sku: str) -> Product:
         """Return the product with a SKU, including its price and stock, or raise `NotFoundError`."""
-        return await self._queries.get_product(validate_field("sku", sku))
+        return await self._queries.get_product(ID.check("sku", sku))
 
     async def get_products(self, skus: Sequence[str]) -> list[Product]:
         """Look up products by a list of SKUs, omitting unknown ones.
@@ -104,7 +105,7 @@ class InventoryApplicationService:
 
     async def list_products(self, page_token: str, limit: int) -> tuple[list[Product], str]:
         """Return one page of products, ordered by SKU, and the next page token."""
-        after = decode_page_token(page_token, "products", is_key=FIELD_CONSTRAINTS["sku"].is_valid)
+        after = decode_page_token(page_token, "products", is_key=ID.is_valid)
         products, next_cursor = await self._queries.list_products(after, limit)
         return products, encode_page_token(next_cursor, "products")
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from dockyard.errors import InvalidRequestError, RejectedError
 from dockyard.participant.barrier import ExecutionMode, Operation
-from dockyard.validation import validate_field
+from shop.fields import ID, TEXT
 from shop.money import Money
 
 LINES_MAX = 100  # Bounds the number of rows that one command locks.
@@ -68,8 +68,8 @@ ProductsBySku = Mapping[str, Product]
 
 def new_product(sku: str, name: str, price: Money, on_hand: int) -> Product:
     """Create a product with its initial stock. Raise `InvalidRequestError` if a field is invalid."""
-    validate_field("sku", sku)
-    validate_field("name", name)
+    ID.check("sku", sku)
+    TEXT.check("name", name)
     if price.minor_units <= 0:
         raise InvalidRequestError(f"price of {sku} must be positive, not {price.minor_units}")
     if not 0 <= on_hand <= ON_HAND_MAX:
@@ -91,7 +91,7 @@ def validate_lines(lines: Sequence[DeductionLine]) -> tuple[DeductionLine, ...]:
     if len({line.sku for line in lines}) != len(lines):
         raise InvalidRequestError("each SKU may appear in only one line; add up the quantities")
     for line in lines:
-        validate_field("sku", line.sku)
+        ID.check("sku", line.sku)
         if not 1 <= line.quantity <= QUANTITY_MAX:
             raise InvalidRequestError(f"quantity of {line.sku} must be 1 to {QUANTITY_MAX}, not {line.quantity}")
     return tuple(lines)

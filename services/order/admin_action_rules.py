@@ -20,7 +20,7 @@ from dockyard.saga.definition import StepKind
 from dockyard.saga.log import ENDED, PARKED
 from dockyard.saga.log_entries import ForceClosed, Resumed, Skipped
 from dockyard.saga.state_machine import SagaPhase, skippable_steps
-from dockyard.validation import validate_field
+from dockyard.validation import JUSTIFICATION, KEYWORD, OPERATOR, TRANSACTION_ID
 from order import domain
 from order.admin_ports import (
     AdminActionRequest,
@@ -45,11 +45,13 @@ def validate_request(request: AdminActionRequest) -> AdminActionRequest:
     Raises:
         InvalidRequestError: If a field is missing or malformed.
     """
-    for name in ("transaction_id", "operator", "justification"):
-        validate_field(name, getattr(request, name))
-    for name, is_required in (("evidence", request.action_type is AdminActionType.SKIP), ("step", False)):
-        if is_required or getattr(request, name):
-            validate_field(name, getattr(request, name))
+    TRANSACTION_ID.check("transaction_id", request.transaction_id)
+    OPERATOR.check("operator", request.operator)
+    JUSTIFICATION.check("justification", request.justification)
+    if request.evidence or request.action_type is AdminActionType.SKIP:
+        JUSTIFICATION.check("evidence", request.evidence)
+    if request.step:
+        KEYWORD.check("step", request.step)
     return request
 
 

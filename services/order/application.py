@@ -20,7 +20,6 @@ from dockyard.resilience.admission import AdmissionController
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.envelope_encryption import EnvelopeEncryptor
-from dockyard.telemetry import names
 from dockyard.telemetry.tracing import current_traceparent, record_error
 from order.domain import NAIVE, Address, Order, OrderLine, OrderStatus, PlaceOrder, validate_place_order
 from order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest, RequestOrderCancellation
@@ -31,6 +30,7 @@ from order.read_ports import (
     OrderSubscription,
     OrderSubscriptionSource,
 )
+from shop import span_attributes
 
 # Limits the final read after a wait. If the database is slower, the client gets the last known state of the order.
 RELOAD_TIMEOUT_SECONDS = 1.0
@@ -224,7 +224,11 @@ class OrderApplicationService:
 def _set_span_attributes(order: Order) -> None:
     """Add the order to the request's server span, so that a trace can be found by order id, mode or status."""
     trace.get_current_span().set_attributes(
-        {names.ORDER_ID: order.order_id, names.COORDINATION: order.coordination, names.ORDER_STATUS: order.status.value}
+        {
+            span_attributes.ORDER_ID: order.order_id,
+            span_attributes.COORDINATION: order.coordination,
+            span_attributes.ORDER_STATUS: order.status.value,
+        }
     )
 
 

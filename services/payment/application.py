@@ -7,7 +7,7 @@ from dockyard.participant.command_dispatcher import CommandDispatcher
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.idempotency_keys import IdempotencyKeyStore
 from dockyard.runtime.clock import Clock
-from dockyard.validation import validate_field
+from dockyard.validation import TRANSACTION_ID
 from payment.commands import (
     BeginCommand,
     build_capture_command,
@@ -18,6 +18,7 @@ from payment.commands import (
 from payment.domain import CHARGE, Payment, PaymentStatus, new_payment
 from payment.handlers import PaymentCommandResult
 from payment.ports import Account, LedgerPosting, Queries
+from shop.fields import ID, TEXT
 from shop.money import Money
 
 
@@ -87,22 +88,22 @@ class PaymentApplicationService:
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
         """Return the audit trail of what the payment service did for a transaction, such as a charge and a refund."""
-        return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
+        return await self._queries.get_trail(TRANSACTION_ID.check("transaction_id", transaction_id))
 
     async def get_payment(self, payment_id: str) -> Payment:
         """Look up a payment by its id, or raise `NotFoundError`."""
-        return await self._queries.get_payment(validate_field("payment_id", payment_id))
+        return await self._queries.get_payment(ID.check("payment_id", payment_id))
 
     async def open_account(self, key: str, account_id: str, name: str) -> Account:
         """Create or rename a customer account, once per idempotency key, and return it."""
-        validate_field("account_id", account_id)
-        validate_field("name", name)
+        ID.check("account_id", account_id)
+        TEXT.check("name", name)
         await self._dispatcher.execute(build_open_account_command(key, account_id, name))
         return await self._queries.get_account(account_id)
 
     async def get_account(self, account_id: str) -> Account:
         """Return a customer account with its balance, or raise `NotFoundError`."""
-        return await self._queries.get_account(validate_field("account_id", account_id))
+        return await self._queries.get_account(ID.check("account_id", account_id))
 
     async def list_postings(self, account_id: str, page_token: str, limit: int) -> tuple[list[LedgerPosting], str]:
         """Return one page of an account's ledger postings, newest first, and the next page token.
@@ -110,7 +111,7 @@ class PaymentApplicationService:
         Raises:
             NotFoundError: If the account does not exist.
         """
-        validate_field("account_id", account_id)
+        ID.check("account_id", account_id)
         before = decode_page_token(page_token, "postings", account_id)
         postings, next_cursor = await self._queries.list_postings(account_id, before, limit)
         return postings, encode_page_token(next_cursor, "postings", account_id)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from dockyard.errors import InvalidRequestError, RejectedError
 from dockyard.participant.barrier import Operation
-from dockyard.validation import validate_field
+from shop.fields import CARD, ID
 from shop.money import Money
 
 MERCHANT_ACCOUNT = "merchant"
@@ -158,8 +158,8 @@ def validate_payment(payment: Payment) -> Payment:
     """Return the payment if its amount, account id and card are valid, or raise `InvalidRequestError`."""
     if payment.amount.minor_units <= 0:
         raise InvalidRequestError(f"amount must be positive, not {payment.amount.minor_units}")
-    for name in ("account_id", "card"):
-        validate_field(name, getattr(payment, name))
+    ID.check("account_id", payment.account_id)
+    CARD.check("card", payment.card)
     return payment
 
 

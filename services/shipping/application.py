@@ -14,7 +14,7 @@ from dockyard.participant.commands import ParticipantCommand, build_claim_reques
 from dockyard.participant.idempotency_keys import IdempotencyKeyStore
 from dockyard.runtime.clock import Clock
 from dockyard.telemetry.tracing import current_traceparent
-from dockyard.validation import validate_field
+from dockyard.validation import TRANSACTION_ID
 from shipping.domain import PARCELS_PER_DAY_MAX, Address, CarrierZoneCapacity
 from shipping.handlers import (
     BookShipment,
@@ -26,6 +26,7 @@ from shipping.handlers import (
     build_completion_command,
 )
 from shipping.ports import Queries, Shipment
+from shop.fields import ID, TEXT, ZONE
 
 ZONES_MAX = 300
 
@@ -72,15 +73,15 @@ class ShippingApplicationService:
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
         """Return the audit trail of what the shipping service did for a business transaction, such as an order."""
-        return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
+        return await self._queries.get_trail(TRANSACTION_ID.check("transaction_id", transaction_id))
 
     async def get_shipment(self, shipment_id: str) -> Shipment:
         """Look up a shipment by its id, or raise `NotFoundError`."""
-        return await self._queries.get_shipment(validate_field("shipment_id", shipment_id))
+        return await self._queries.get_shipment(ID.check("shipment_id", shipment_id))
 
     async def dispatch(self, key: str, shipment_id: str) -> Shipment:
         """Hand a confirmed order's shipment to its carrier, once per idempotency key, and return the shipment."""
-        effect = DispatchShipment(validate_field("shipment_id", shipment_id), self._clock.now(), current_traceparent())
+        effect = DispatchShipment(ID.check("shipment_id", shipment_id), self._clock.now(), current_traceparent())
         await self._submit(key, "dispatch", shipment_id.encode(), effect)
         return await self._queries.get_shipment(shipment_id)
 
@@ -88,10 +89,10 @@ class ShippingApplicationService:
         self, key: str, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZoneCapacity]
     ) -> None:
         """Create a carrier, or update its name and daily capacity. Raise `InvalidRequestError` for invalid input."""
-        validate_field("carrier_id", carrier_id)
-        validate_field("name", name)
+        ID.check("carrier_id", carrier_id)
+        TEXT.check("name", name)
         for item in carrier_zones:
-            validate_field("zone", item.zone)
+            ZONE.check("zone", item.zone)
         if not 1 <= len(carrier_zones) <= ZONES_MAX or len({item.zone for item in carrier_zones}) != len(carrier_zones):
             raise InvalidRequestError(f"a carrier must have 1 to {ZONES_MAX} zones, without duplicates")
         if any(not 0 <= item.parcels_per_day <= PARCELS_PER_DAY_MAX for item in carrier_zones):

@@ -9,7 +9,7 @@ import msgspec
 
 from dockyard.errors import InvalidRequestError, RejectedError
 from dockyard.participant.barrier import ExecutionMode, Operation
-from dockyard.validation import validate_field
+from shop.fields import ADDRESS_FIELDS
 
 PARCELS_MAX = 100
 PARCELS_PER_DAY_MAX = 10**9
@@ -82,8 +82,8 @@ class CarrierCapacitySlot(msgspec.Struct, frozen=True):
 
 def validate_address(address: Address) -> Address:
     """Return the address if all its fields are valid, or raise `InvalidRequestError`."""
-    for name in ("name", "street", "city", "postcode", "zone"):
-        validate_field(name, getattr(address, name))
+    for name, constraint in ADDRESS_FIELDS.items():
+        constraint.check(name, getattr(address, name))
     return address
 
 

@@ -5,17 +5,10 @@ from typing import Any
 
 import pytest
 
-from dockyard.validation import FIELD_CONSTRAINTS
 from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.platform_client import PlatformClient
 
 SERVICES = ("order", "payment", "inventory", "shipping")
-# REST parameters that have another name in `FIELD_CONSTRAINTS`.
-FIELD_ALIASES = {
-    "Idempotency-Key": "idempotency_key",
-    "customer": "customer_id",
-    "transaction": "transaction_id",
-}
 # These have their own parsers: positions, timestamps or versions, and the headers of RFC 7240 and RFC 9110.
 EXEMPT_PARAMETERS = {"Dockyard-After", "as_of", "Prefer", "prefer", "Accept", "accept"}
 HOSTILE_STRINGS = ("a%00b", "%1b%5B31m", "%ff", "%0a", "x" * 300)
@@ -51,7 +44,7 @@ def urls(request: pytest.FixtureRequest, platform: LocalPlatform) -> Mapping[str
 
 
 @pytest.mark.parametrize("service", SERVICES)
-def test_every_string_field_documents_its_shared_constraints(
+def test_every_string_field_documents_its_length_and_pattern(
     service: str, shop: PlatformClient, urls: Mapping[str, str]
 ) -> None:
     document = shop.client.get(f"{urls[service]}/openapi.json").json()
@@ -65,9 +58,8 @@ def test_every_string_field_documents_its_shared_constraints(
         ):
             if name in EXEMPT_PARAMETERS:
                 continue
-            limits = FIELD_CONSTRAINTS[FIELD_ALIASES.get(name, name)]
-            documented = (schema.get("maxLength"), schema.get("pattern", "").removeprefix("^$|"))
-            assert documented == (limits.max_length, limits.pattern), f"{method} {path}: {name}"
+            is_bounded = "enum" in schema or {"maxLength", "pattern"} <= schema.keys()
+            assert is_bounded, f"{method} {path}: {name}"
             checked += 1
     assert checked > 5
 

@@ -15,6 +15,7 @@ from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.traces.spans import Span, decode_spans
 from dockyard_cli.traces.trace_tree import find_traces
+from shop import span_attributes
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.conftest import PlatformFactory
@@ -134,7 +135,7 @@ def test_a_confirmed_order_is_one_trace_without_errors(
 ) -> None:
     trace_id, order_id = place(shop, mode)
     root, *others = wait_for_trace(collector, trace_id, CONFIRMED[mode])
-    assert (root.kind, root.attributes[names.ORDER_ID], root.attributes[names.COORDINATION]) == (
+    assert (root.kind, root.attributes[span_attributes.ORDER_ID], root.attributes[span_attributes.COORDINATION]) == (
         "server",
         order_id,
         mode,
@@ -193,7 +194,10 @@ def test_an_order_over_grpc_has_the_method_as_its_root(
         response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(request, metadata=caller, timeout=30)
     method = "order: shop.order.v1.OrderService/PlaceOrder"
     root = wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
-    assert (root.attributes[names.ORDER_ID], root.attributes[names.RPC_STATUS]) == (response.order.order_id, "OK")
+    assert (root.attributes[span_attributes.ORDER_ID], root.attributes[names.RPC_STATUS]) == (
+        response.order.order_id,
+        "OK",
+    )
 
 
 def test_the_cli_names_the_trace_when_spans_go_to_another_collector(

@@ -18,9 +18,20 @@ Converter = Callable[[Any], Any]
 def to_message(message_type: type[M], source: object = None, **overrides: Any) -> M:
     """Build a protobuf message from the attributes of `source` that have the same names as its fields.
 
-    Keyword arguments take precedence over attributes, and None leaves a field unset. Nested objects are converted
-    recursively. Enum values follow buf's naming convention: for an `OrderStatus` field, "pending" becomes
-    `ORDER_STATUS_PENDING`.
+    Example::
+
+        to_message(trips_pb2.Trip, trip, trip_id=trip.id)
+
+    Nested objects and lists are converted recursively, and a `datetime` becomes a `Timestamp`. Enum values follow buf's
+    naming convention: for a `TripStatus` field, "pending" becomes `TRIP_STATUS_PENDING`. None leaves a field unset.
+
+    Args:
+        message_type: The generated message class. It must have no map fields.
+        source: An object with an attribute for each field that is not in `overrides`. Without it, those stay unset.
+        **overrides: The values of individual fields.
+
+    Raises:
+        AttributeError: If `source` lacks a field, so that a new field is never left empty by accident.
     """
     converters = _field_converters(message_type.DESCRIPTOR)
     if source is not None:

@@ -36,9 +36,9 @@ from dockyard.telemetry.tracing import (
 
 # The default limit for a request. A parsed message can take thirty times as much memory.
 REQUEST_BYTES_MAX = 256 * 1024
-# The limit for a batch from another service: 128 commands, each with 100 order lines and 8 KiB of baggage.
+# The limit for a batch from another service: 128 commands, each with 100 items and 8 KiB of baggage.
 BATCH_REQUEST_BYTES_MAX = 2560 * 1024
-# The limit for a response. The largest is a page of 200 orders with 100 lines each.
+# The limit for a response. It holds a page of 200 resources with 100 items each.
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 # The same limit as for HTTP headers. By default gRPC randomly rejects calls above 8 KiB, which baggage alone can reach.
 METADATA_BYTES_MAX = 32 * 1024

@@ -8,7 +8,7 @@ from typing import Any
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-from dockyard.validation import FIELD_CONSTRAINTS, StringConstraint, invalid_fields_error
+from dockyard.validation import StringConstraint, find_constraint, invalid_fields_error
 
 # Validation skips the remaining items of a repeated message field after this many violations.
 VIOLATIONS_MAX = 20
@@ -26,6 +26,7 @@ class _ProtobufValidationPlan:
     repeated_strings: tuple[tuple[str, StringConstraint], ...]
     messages: tuple[str, ...]
     repeated_messages: tuple[str, ...]
+    maps: tuple[str, ...]
 
 
 def validate_message(message: Message) -> None:
@@ -59,10 +60,17 @@ def _collect_violations(message: Any, prefix: str, violations: dict[str, str]) -
         if message.HasField(name):
             _collect_violations(getattr(message, name), f"{prefix}{name}.", violations)
     for name in plan.repeated_messages:
-        for index, item in enumerate(_get_repeated(message, name, prefix, REPEATED_MESSAGES_MAX)):
+        items = _get_repeated(message, name, prefix, REPEATED_MESSAGES_MAX)
+        for index, item in enumerate(_map_entries(items) if name in plan.maps else items):
             if len(violations) >= VIOLATIONS_MAX:
                 return
             _collect_violations(item, f"{prefix}{name}.{index}.", violations)
+
+
+def _map_entries(mapping: Any) -> list[Message]:
+    """Return the entries of a protobuf map as messages with the fields `key` and `value`."""
+    entry = mapping.GetEntryClass()
+    return [entry(key=key, value=value) for key, value in mapping.items()]
 
 
 def _get_repeated(message: Any, name: str, prefix: str, count_max: int) -> Sequence[Any]:
@@ -78,8 +86,13 @@ def _build_plan(descriptor: Descriptor) -> _ProtobufValidationPlan:
     strings = [field for field in descriptor.fields if field.type == FieldDescriptor.TYPE_STRING]
     messages = [field for field in descriptor.fields if field.type == FieldDescriptor.TYPE_MESSAGE]
     return _ProtobufValidationPlan(
-        strings=tuple((field.name, FIELD_CONSTRAINTS[field.name]) for field in strings if not field.is_repeated),
-        repeated_strings=tuple((field.name, FIELD_CONSTRAINTS[field.name]) for field in strings if field.is_repeated),
+        strings=tuple((field.name, find_constraint(field.full_name)) for field in strings if not field.is_repeated),
+        repeated_strings=tuple(
+            (field.name, find_constraint(field.full_name)) for field in strings if field.is_repeated
+        ),
         messages=tuple(field.name for field in messages if not field.is_repeated),
         repeated_messages=tuple(field.name for field in messages if field.is_repeated),
+        maps=tuple(
+            field.name for field in messages if field.message_type and field.message_type.GetOptions().map_entry
+        ),
     )

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Annotated, Any
 
 import msgspec
-from fastapi import APIRouter, FastAPI, Header, Request, Response
+from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
 from pydantic import BaseModel
@@ -17,6 +17,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
 
+from dockyard import validation
 from dockyard.errors import DockyardError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router
 from dockyard.http.limits import MAX_BODY_BYTES
@@ -44,12 +45,11 @@ from dockyard.runtime.request_context import (
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import new_unsampled_context, use_context
-from dockyard.validation import FIELD_CONSTRAINTS
 
 POSITION_HEADER = "Dockyard-Position"
 AFTER_HEADER = "Dockyard-After"
 WAIT_SECONDS_MAX = 60.0
-IDEMPOTENCY_KEY_LENGTH_MAX = FIELD_CONSTRAINTS["idempotency_key"].max_length
+IDEMPOTENCY_KEY_LENGTH_MAX = validation.IDEMPOTENCY_KEY.max_length
 # nginx's status for a client that disconnected before the response. It appears only in metrics.
 CLIENT_CLOSED_REQUEST = 499
 # The number of combinations of method, route and status whose metric objects are cached.
@@ -130,7 +130,7 @@ def _build_app(
     app.add_exception_handler(HTTPException, on_http_exception)
     app.add_middleware(RequestNormalisationMiddleware)
     app.add_middleware(_ContextAndMetricsMiddleware, priority=priority)
-    _init_request_metrics(app)
+    init_request_metrics(app)
     return app
 
 
@@ -255,11 +255,11 @@ def _get_metrics(method: str, route: str, status: int) -> tuple[Any, Any]:
     return metrics.HTTP_REQUESTS.labels(method, route, status), metrics.HTTP_DURATION_SECONDS.labels(method, route)
 
 
-def _init_request_metrics(app: FastAPI) -> None:
+def init_request_metrics(app: FastAPI) -> None:
     """Initialise each API route's metrics at zero, so that Prometheus sees the first request as an increase."""
     for route in iter_route_contexts(app.routes):
         path = route.path or ""
-        if path.startswith("/v1/"):
+        if getattr(route, "include_in_schema", False) and path not in _PROBE_PATHS:
             for method in route.methods or ():
                 metrics.HTTP_DURATION_SECONDS.labels(method, path)
                 for status in (route.status_code or 200, 500, 503):
@@ -290,7 +290,7 @@ async def idempotency_key(
             alias=IDEMPOTENCY_KEY,
             min_length=1,
             max_length=IDEMPOTENCY_KEY_LENGTH_MAX,
-            pattern=FIELD_CONSTRAINTS["idempotency_key"].pattern,
+            pattern=validation.IDEMPOTENCY_KEY.pattern,
             description="A retry with the same key has no second effect. Change the key for each new request.",
             examples=["8e03978e-40d5-43e8-bc93-6894a57f9324"],
         ),
@@ -301,6 +301,10 @@ async def idempotency_key(
     A missing or invalid key results in 400. See draft-ietf-httpapi-idempotency-key-header.
     """
     return key
+
+
+IdempotencyKey = Annotated[str, Depends(idempotency_key)]
+"""The type of a route's parameter that receives the required `Idempotency-Key` header."""
 
 
 def parse_prefer_wait(prefer: str) -> float:

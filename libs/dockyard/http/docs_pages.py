@@ -16,7 +16,8 @@ from fastapi.responses import FileResponse, JSONResponse
 
 from dockyard.errors import NotFoundError
 from dockyard.http.problem_details import TITLES
-from dockyard.http.problem_types import PROBLEM_TYPES, ErrorHandlingAdvice, ProblemType
+from dockyard.http.problem_types import PROBLEM_TYPES, UNDOCUMENTED_PROBLEM, ErrorHandlingAdvice, ProblemType
+from dockyard.validation import KEYWORD
 
 SECURITY_HEADERS = {
     # Swagger UI's style sheet embeds its icons as `data:` URLs.
@@ -94,8 +95,8 @@ def docs_router(service: str, description: str, links: IndexPageLinks) -> APIRou
 
     @routes.get("/problems/{code}")
     async def show_problem(code: str, root: RootPath, accept: AcceptHeader = "") -> Response:
-        problem = PROBLEM_TYPES.get(code)
-        if problem is None:
+        problem = PROBLEM_TYPES.get(code, UNDOCUMENTED_PROBLEM)
+        if not KEYWORD.is_valid(code):
             raise NotFoundError(f"there is no problem type {code[:64]!r}; see /problems")
         if prefers_json(accept):
             return _json_response(_problem_to_dict(root, code, problem))
@@ -167,7 +168,8 @@ def _render_problem(root: str, problem: ProblemType) -> str:
 
 
 def _render_advice(advice: ErrorHandlingAdvice) -> str:
-    return f"<dt>{advice.status}: {escape(TITLES[advice.status])}</dt>\n<dd>{_render_text(advice.next_step)}</dd>"
+    title = TITLES.get(advice.status, "Error")
+    return f"<dt>{advice.status}: {escape(title)}</dt>\n<dd>{_render_text(advice.next_step)}</dd>"
 
 
 def _render_table(root: str, problems: Mapping[str, ProblemType]) -> str:

@@ -6,14 +6,14 @@ from typing import Annotated, Any, Self
 
 from fastapi import HTTPException, Request, Response
 from fastapi.routing import APIRoute
-from pydantic import BaseModel, ConfigDict, StringConstraints
+from pydantic import BaseModel, ConfigDict
 
 from dockyard.errors import InvalidRequestError
-from dockyard.validation import FIELD_CONSTRAINTS
+from dockyard.validation import PAGE_TOKEN
 
 # More fields than any request has. The limit exists because each unknown field costs a validation error.
 JSON_KEYS_MAX = 32
-# A request with 1,000 products and their prices has 2,001 objects.
+# A request with 1,000 items that each contain an object has 2,001 objects.
 JSON_OBJECTS_MAX = 2_500
 
 # A float cannot represent every integer beyond this value (RFC 8259 §6).
@@ -39,25 +39,8 @@ class ResponseBody(BaseModel):
         return [cls.model_validate(item) for item in objects]
 
 
-def field_constraints(field: str) -> StringConstraints:
-    """Return the Pydantic length and pattern constraints for a required string field.
-
-    The constraints are looked up by field name in `FIELD_CONSTRAINTS`, which gRPC validation also uses.
-    """
-    constraint = FIELD_CONSTRAINTS[field]
-    return StringConstraints(strict=True, min_length=1, max_length=constraint.max_length, pattern=constraint.pattern)
-
-
-def optional_field_constraints(field: str) -> StringConstraints:
-    """Return the Pydantic length and pattern constraints for an optional string field.
-
-    An empty string is valid and means that the field is not set, as in gRPC.
-    """
-    constraint = FIELD_CONSTRAINTS[field]
-    return StringConstraints(strict=True, max_length=constraint.max_length, pattern=f"^$|{constraint.pattern}")
-
-
-PageToken = Annotated[str, optional_field_constraints("page_token")]
+PageToken = Annotated[str, PAGE_TOKEN.optional]
+"""The type of a `page_token` query parameter. An empty token requests the first page."""
 
 
 def parse_json(body: bytes) -> Any:

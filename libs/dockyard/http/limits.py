@@ -12,7 +12,7 @@ from dockyard.telemetry import metrics
 
 # The request target and all headers together. A browser sends at most 8 KiB of cookies.
 MAX_HEADER_BYTES = 32 * 1024
-# The default of FastAPI's `max_body_size`, which a route can override. The largest order has 10 KiB.
+# The default of FastAPI's `max_body_size`, which a route can override.
 MAX_BODY_BYTES = 64 * 1024
 
 _CLOSE = (b"connection", b"close")

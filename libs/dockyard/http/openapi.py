@@ -58,7 +58,7 @@ class OpenApiOperation:
 
     @property
     def has_path_parameter(self) -> bool:
-        """True if the OpenAPI operation's URL path contains a parameter, such as `{sku}`."""
+        """True if the OpenAPI operation's URL path contains a parameter, such as `{trip_id}`."""
         return "{" in self.path
 
     @property

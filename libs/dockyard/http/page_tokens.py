@@ -7,11 +7,13 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from dockyard.errors import InvalidRequestError
-from dockyard.validation import FIELD_CONSTRAINTS
+from dockyard.validation import PAGE_TOKEN, TRANSACTION_ID
 
-PAGE_TOKEN_LENGTH_MAX = FIELD_CONSTRAINTS["page_token"].max_length
-# The default and maximum page sizes, chosen for lists with large items.
-PAGE_SIZE, PAGE_SIZE_MAX = 50, 200
+PAGE_TOKEN_LENGTH_MAX = PAGE_TOKEN.max_length
+PAGE_SIZE = 50
+"""The default number of items on a page."""
+PAGE_SIZE_MAX = 200
+"""The default limit for the number of items on a page, chosen for lists with large items."""
 
 
 def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = PAGE_SIZE_MAX) -> int:
@@ -38,9 +40,7 @@ def _scope_checksum(scope: tuple[str, ...]) -> str:
     return f"{zlib.crc32(chr(0).join(scope).encode()):08x}"
 
 
-def decode_page_token(
-    token: str, *scope: str, is_key: Callable[[str], bool] = FIELD_CONSTRAINTS["transaction_id"].is_valid
-) -> str:
+def decode_page_token(token: str, *scope: str, is_key: Callable[[str], bool] = TRANSACTION_ID.is_valid) -> str:
     """Return the pagination key in a page token, or "" for an empty token, which requests the first page.
 
     Args:

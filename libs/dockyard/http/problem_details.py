@@ -2,7 +2,6 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any
 from urllib.parse import quote
 
 import msgspec
@@ -31,7 +30,6 @@ from dockyard.errors import (
 )
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import add_error_event, current_ids
-from dockyard.validation import FIELD_CONSTRAINTS
 
 PROBLEM_MEDIA_TYPE = "application/problem+json"
 IDEMPOTENCY_KEY = "Idempotency-Key"
@@ -56,7 +54,7 @@ HTTP_STATUSES: Mapping[type[DockyardError], int] = {
 TITLES: Mapping[int, str] = {
     400: "The request is malformed",
     401: "Authentication is required",
-    402: "The payment was declined",
+    402: "The request was declined",
     403: "Permission is denied",
     404: "The resource was not found",
     405: "The method is not allowed",
@@ -168,9 +166,7 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
         return problem_response(415, _FRAMEWORK_CODES[415], "send Content-Type: application/json", request.scope)
     # A body that a route and its dependency both declare is validated twice.
     field_errors = list({tuple(item["loc"]): item for item in error.errors()[:FIELD_PROBLEMS_MAX]}.values())
-    problems = [
-        FieldProblem(pointer=_json_pointer(item["loc"]), detail=_field_error_detail(item)) for item in field_errors
-    ]
+    problems = [FieldProblem(pointer=_json_pointer(item["loc"]), detail=str(item["msg"])) for item in field_errors]
     key_error = next((item for item in field_errors if tuple(item["loc"]) == ("header", IDEMPOTENCY_KEY)), None)
     if key_error is not None:
         missing = key_error["type"] == "missing"
@@ -184,15 +180,6 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
         status, code = 422, "invalid-request"
         detail = "; ".join(f"{problem.pointer}: {problem.detail}" for problem in problems[:3])
     return problem_response(status, code, detail, request.scope, errors=problems)
-
-
-def _field_error_detail(problem: Mapping[str, Any]) -> str:
-    """Return the message for a field's validation error, preferring the wording that gRPC validation also uses."""
-    names = [part for part in problem["loc"] if isinstance(part, str)]
-    # A value of the wrong type, such as 5 for "5", keeps Pydantic's message.
-    is_text = problem["type"].startswith("string_") and problem["type"] != "string_type"
-    constraint = FIELD_CONSTRAINTS.get(names[-1]) if is_text else None
-    return constraint.requirement if constraint else str(problem["msg"])
 
 
 async def on_http_exception(request: Request, error: Exception) -> Response:

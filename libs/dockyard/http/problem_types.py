@@ -1,13 +1,12 @@
 """The catalogue of API error codes, with the meaning of each and advice for the client.
 
-A problem's `type` is `/problems/CODE`. Every service documents every code, because an error from one service can reach
-the client through another.
+A problem's `type` is `/problems/CODE`. A service adds its own codes with `document_error`.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-import grpc
+from google.rpc import code_pb2
 
 from dockyard.errors import (
     ConflictError,
@@ -26,7 +25,12 @@ from dockyard.errors import (
 
 @dataclass(frozen=True, slots=True)
 class ErrorHandlingAdvice:
-    """An HTTP error status and the step that a client should take after receiving it."""
+    """An HTTP error status and the step that a client should take after receiving it.
+
+    Attributes:
+        status: The HTTP status, such as 409.
+        next_step: An instruction for the client, such as "Choose other dates.".
+    """
 
     status: int
     next_step: str
@@ -50,7 +54,6 @@ class ProblemType:
 
 
 FIX_REQUEST = ErrorHandlingAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
-USE_OTHER_CARD = ErrorHandlingAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
 CHECK_URL = ErrorHandlingAdvice(404, "Check the URL and the id. Retrying will not help.")
 USE_OTHER_METHOD = ErrorHandlingAdvice(405, "Use one of the methods in the Allow header.")
 SEND_FASTER = ErrorHandlingAdvice(
@@ -105,7 +108,7 @@ _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
     "http-rejected": ProblemType("The HTTP layer rejected the request. The status gives the reason.", FIX_REQUEST),
     "idempotency-key-invalid": ProblemType("The Idempotency-Key must be 1 to 255 visible characters.", FIX_REQUEST),
     "idempotency-key-missing": ProblemType(
-        "This operation needs a header such as `Idempotency-Key: order-17`, with a new key for each new request.",
+        "This operation needs a header such as `Idempotency-Key: trip-17`, with a new key for each new request.",
         FIX_REQUEST,
     ),
     "idempotency-key-reused": ProblemType("The Idempotency-Key was already used for a different request.", USE_NEW_KEY),
@@ -124,6 +127,7 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
     "conflict": ProblemType("The resource's current state does not allow this operation.", RELOAD_STATE),
     "rejected": ProblemType("The request violates a business rule.", DO_NOT_RETRY),
     "request-in-progress": ProblemType("The same request is still being processed.", RETRY_SAME_KEY, CHECK_OUTCOME),
+    "hold-expired": ProblemType("A hold expired before the transaction was decided, which aborted it.", DO_NOT_RETRY),
     "hold-not-found": ProblemType("There is no hold or prepared transaction to confirm for this key.", DO_NOT_RETRY),
     "transaction-expired": ProblemType(
         "The transaction is older than the service's idempotency records.", DO_NOT_RETRY
@@ -133,76 +137,18 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
     ),
 }
 
-_ORDER_PROBLEMS: Mapping[str, ProblemType] = {
-    "abandoned": ProblemType(
-        "The order's checkout stopped without completing or being compensated. Contact an operator.", RELOAD_STATE
-    ),
-    "already-rejected": ProblemType("The order was rejected, so there is nothing to cancel.", RELOAD_STATE),
-    "already-shipped": ProblemType("The order has shipped and can no longer be cancelled.", RELOAD_STATE),
-    "cancel-requested": ProblemType("The customer cancelled the order before it was confirmed.", DO_NOT_RETRY),
-    "checkout-timed-out": ProblemType("The checkout did not finish in time and was aborted.", DO_NOT_RETRY),
-    "hold-expired": ProblemType(
-        "A hold expired before the order was decided, so the checkout was aborted.", DO_NOT_RETRY
-    ),
-    "mixed-currencies": ProblemType("The order's products are priced in more than one currency.", DO_NOT_RETRY),
-    "naive-not-allowed": ProblemType("The naive coordination mode can lose money and is disabled.", FIX_REQUEST),
-    "order-cancelled": ProblemType("The order is cancelled.", RELOAD_STATE, DO_NOT_RETRY),
-    "order-confirmed": ProblemType("The order is confirmed.", RELOAD_STATE, DO_NOT_RETRY),
-    "order-pending": ProblemType("The order is still pending.", RELOAD_STATE, DO_NOT_RETRY),
-    "order-rejected": ProblemType("The order is rejected.", RELOAD_STATE, DO_NOT_RETRY),
-    "order-shipped": ProblemType("The order has shipped.", RELOAD_STATE, DO_NOT_RETRY),
-    "total-too-large": ProblemType("The order's total exceeds the limit for one charge.", DO_NOT_RETRY),
-}
-
-_INVENTORY_AND_SHIPPING_PROBLEMS: Mapping[str, ProblemType] = {
-    "already-dispatched": ProblemType("The shipment was dispatched and can no longer be cancelled.", DO_NOT_RETRY),
-    "no-capacity": ProblemType("No carrier has capacity for this zone within the booking window.", DO_NOT_RETRY),
-    "not-released": ProblemType("The shipment cannot be dispatched until its order is confirmed.", RELOAD_STATE),
-    "out-of-stock": ProblemType("The requested quantity is not in stock. `details` names the product.", DO_NOT_RETRY),
-    "products-contended": ProblemType("A concurrent request is adding the same products.", RETRY),
-    "stock-overflow": ProblemType("The product's total received quantity would exceed the maximum.", DO_NOT_RETRY),
-    "unknown-product": ProblemType("The catalogue has no such product.", DO_NOT_RETRY),
-    "zone-not-served": ProblemType("No carrier delivers to this zone.", DO_NOT_RETRY),
-}
-
-_PAYMENT_PROBLEMS: Mapping[str, ProblemType] = {
-    "card-declined": ProblemType("The issuer declined the card.", USE_OTHER_CARD, DO_NOT_RETRY),
-    "card-decryption-failed": ProblemType(
-        "The card token could not be decrypted for this payment. Nothing was charged.", DO_NOT_RETRY
-    ),
-    "charge-authorised": ProblemType("The charge is authorised but has not been captured or voided.", DO_NOT_RETRY),
-    "charge-captured": ProblemType("The charge was captured. It can be refunded but not voided.", DO_NOT_RETRY),
-    "charge-voided": ProblemType("The charge was voided and can no longer be authorised or captured.", DO_NOT_RETRY),
-    "insufficient-funds": ProblemType("The card has insufficient funds.", USE_OTHER_CARD, DO_NOT_RETRY),
-    "not-a-charge": ProblemType("The operation recorded under this key is not a charge.", DO_NOT_RETRY),
-    "provider-response-lost": ProblemType("The payment provider's response did not arrive.", CHECK_OUTCOME),
-    "provider-busy": ProblemType("The payment provider is temporarily not accepting requests.", RETRY),
-    "provider-failed": ProblemType(
-        "The payment provider failed without reporting the outcome of the request.", CHECK_OUTCOME
-    ),
-    "provider-rejected": ProblemType(
-        "The payment provider rejected the request for a reason other than the card.", DO_NOT_RETRY
-    ),
-    "provider-unreachable": ProblemType("The payment provider cannot be reached.", RETRY),
-    "refund-too-large": ProblemType("The refund exceeds the remaining amount of the charge.", DO_NOT_RETRY),
-    "unknown-card": ProblemType("The payment provider does not recognise the card.", FIX_FIELDS, FIX_REQUEST),
-}
-
 _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
     "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE),
     "already-compensating": ProblemType("The transaction is already being compensated.", RELOAD_STATE),
-    "compensated-by-operator": ProblemType("An operator compensated the checkout.", DO_NOT_RETRY),
+    "compensated-by-operator": ProblemType("An operator compensated the transaction.", DO_NOT_RETRY),
     "evidence-contradicted": ProblemType(
         "A service's records contradict the evidence. `details` shows what each service recorded.", RELOAD_STATE
     ),
-    "force-closed": ProblemType("An operator closed the checkout.", DO_NOT_RETRY),
-    "no-coordinator": ProblemType("This action needs a coordinator, and the checkout has none.", RELOAD_STATE),
-    "not-a-checkout": ProblemType("A cancellation cannot be compensated. Retry, skip or close it.", RELOAD_STATE),
+    "force-closed": ProblemType("An operator closed the transaction.", DO_NOT_RETRY),
     "not-parked": ProblemType(
         "The transaction is still running automatically. This action applies only to a parked one.", RELOAD_STATE
     ),
     "not-skippable": ProblemType("This step cannot be skipped. `detail` lists the steps that can.", RELOAD_STATE),
-    "checkout-not-aborted": ProblemType("The checkout has not been aborted. Compensate it first.", RELOAD_STATE),
     "concurrent-update": ProblemType("Another process or operator changed the transaction first.", RELOAD_STATE),
     "rebuild-not-allowed": ProblemType(
         "The database does not allow the projection to be rebuilt. `detail` gives the reason.", RELOAD_STATE
@@ -211,7 +157,7 @@ _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
         "Another rebuild of this projection is running or was recently active.", RELOAD_STATE
     ),
     "local-step-not-skippable": ProblemType(
-        "Only the order service's own step remains, and it cannot be skipped. Retry or close the transaction.",
+        "Only the coordinator's own step remains, and it cannot be skipped. Retry or close the transaction.",
         RELOAD_STATE,
     ),
     "pivot-not-skippable": ProblemType(
@@ -230,10 +176,12 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "database-busy": ProblemType("Another transaction has locked a required row, or the schema is changing.", RETRY),
     "deadline-exceeded": ProblemType("The request's deadline passed.", RETRY, CHECK_OUTCOME),
     "empty-result": ProblemType("A service responded without a result.", CHECK_OUTCOME),
-    "lease-lost": ProblemType("This replica's lease expired, and other replicas are taking over its orders.", RETRY),
+    "lease-lost": ProblemType(
+        "This replica's lease expired, and other replicas are taking over its transactions.", RETRY
+    ),
     "lease-store-unavailable": ProblemType("The store that holds the replicas' leases is unavailable.", RETRY),
     "history-unreadable": ProblemType(
-        "This replica cannot read the order's history. A newer version may have written it.", RETRY
+        "This replica cannot read the aggregate's history. A newer version may have written it.", RETRY
     ),
     "in-doubt": ProblemType("It is not yet known whether the request took effect.", CHECK_OUTCOME),
     "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),
@@ -249,33 +197,60 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),
     "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", DO_NOT_RETRY),
     "unavailable": ProblemType("A dependency is temporarily unavailable.", RETRY),
-    "version-conflict": ProblemType("A concurrent request changed the same order.", RETRY),
+    "version-conflict": ProblemType("A concurrent request changed the same aggregate.", RETRY),
 }
 
 # Mirrors how `libs/dockyard/grpc/errors.py` treats a status without error details. Any other status is in doubt.
-_GRPC_ADVICE: Mapping[grpc.StatusCode, ErrorHandlingAdvice] = {
-    grpc.StatusCode.INVALID_ARGUMENT: FIX_REQUEST,
-    grpc.StatusCode.NOT_FOUND: CHECK_URL,
-    grpc.StatusCode.PERMISSION_DENIED: DO_NOT_RETRY,
-    grpc.StatusCode.UNAUTHENTICATED: DO_NOT_RETRY,
-    grpc.StatusCode.UNIMPLEMENTED: FIX_REQUEST,
+_GRPC_ADVICE: Mapping[int, ErrorHandlingAdvice] = {
+    code_pb2.INVALID_ARGUMENT: FIX_REQUEST,
+    code_pb2.NOT_FOUND: CHECK_URL,
+    code_pb2.PERMISSION_DENIED: DO_NOT_RETRY,
+    code_pb2.UNAUTHENTICATED: DO_NOT_RETRY,
+    code_pb2.UNIMPLEMENTED: FIX_REQUEST,
 }
 _GRPC_PROBLEMS: Mapping[str, ProblemType] = {
-    f"grpc-{code.name.lower().replace('_', '-')}": ProblemType(
-        f"A gRPC call to another service failed with {code.name} and no error details.",
+    f"grpc-{name.lower().replace('_', '-')}": ProblemType(
+        f"A gRPC call to another service failed with {name} and no error details.",
         _GRPC_ADVICE.get(code, CHECK_OUTCOME),
     )
-    for code in grpc.StatusCode
-    if code is not grpc.StatusCode.OK
+    for name, code in code_pb2.Code.items()
+    if code != code_pb2.OK
 }
 
-PROBLEM_TYPES: Mapping[str, ProblemType] = {
+PROBLEM_TYPES: dict[str, ProblemType] = {
     **_REQUEST_PROBLEMS,
     **_STATE_PROBLEMS,
-    **_ORDER_PROBLEMS,
-    **_INVENTORY_AND_SHIPPING_PROBLEMS,
-    **_PAYMENT_PROBLEMS,
     **_ADMIN_PROBLEMS,
     **_INFRASTRUCTURE_PROBLEMS,
     **_GRPC_PROBLEMS,
 }
+
+UNDOCUMENTED_PROBLEM = ProblemType(
+    "This service has no description of the code. The response's `detail` explains the error.", DO_NOT_RETRY, RETRY
+)
+
+
+def document_error(
+    code: str,
+    meaning: str,
+    error: type[DockyardError] | ErrorHandlingAdvice,
+    alternative: type[DockyardError] | ErrorHandlingAdvice | None = None,
+) -> None:
+    """Explain one of the application's error codes at `/problems/CODE`, the URL in an error response's `type`.
+
+    This is optional: an error can have any code. Call it at import time, in a module that the services share, because
+    an error from one service can reach the client through another.
+
+    Args:
+        code: The error's `code`, such as `no-rooms`.
+        meaning: One sentence, such as "The hotel has no free room on these dates.".
+        error: The class with which the code is raised, which determines the status and the advice, or explicit advice.
+        alternative: The same for a code that is also raised with a second class.
+    """
+    PROBLEM_TYPES[code] = ProblemType(meaning, _to_advice(error), _to_advice(alternative) if alternative else None)
+
+
+def _to_advice(error: type[DockyardError] | ErrorHandlingAdvice) -> ErrorHandlingAdvice:
+    if isinstance(error, ErrorHandlingAdvice):
+        return error
+    return next(ADVICE_BY_ERROR[base] for base in error.__mro__ if base in ADVICE_BY_ERROR)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from dockyard.errors import InvalidRequestError
-from dockyard.validation import validate_field
+from dockyard.validation import JUSTIFICATION, OPERATOR
 
 DEAD_LETTERED, DEFERRED = "dead-lettered", "deferred"
 # Ids come from a 64-bit sequence.
@@ -71,10 +71,10 @@ class OperatorAuditInfo:
     evidence: str = ""
 
     def __post_init__(self) -> None:
-        validate_field("operator", self.operator)
-        validate_field("justification", self.justification)
+        OPERATOR.check("operator", self.operator)
+        JUSTIFICATION.check("justification", self.justification)
         if self.evidence:
-            validate_field("evidence", self.evidence)
+            JUSTIFICATION.check("evidence", self.evidence)
 
 
 def is_numeric_id(text: str) -> bool:

@@ -12,8 +12,6 @@ from dockyard.http.json_bodies import (
     RequestBody,
     ResponseBody,
     StrictJsonRoute,
-    field_constraints,
-    optional_field_constraints,
 )
 from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
@@ -24,13 +22,12 @@ from dockyard.messaging.dead_letter_types import (
     is_numeric_id,
     validate_state,
 )
+from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID, OPERATOR
 
-MessageId = Annotated[
-    str, field_constraints("message_id"), Field(description="The `message_id` of a dead letter.", examples=["1"])
-]
+MessageId = Annotated[str, MESSAGE_ID, Field(description="The `message_id` of a dead letter.", examples=["1"])]
 StateFilter = Annotated[
     str,
-    optional_field_constraints("state"),
+    KEYWORD.optional,
     Query(
         description="The state to filter by. Empty lists both.",
         json_schema_extra={"enum": ["", DEAD_LETTERED, DEFERRED]},
@@ -44,12 +41,12 @@ class RetryDeadLetterIn(RequestBody):
 
     operator: Annotated[
         str,
-        field_constraints("operator"),
+        OPERATOR,
         Field(description="The operator's name, for the audit log.", examples=["ada"]),
     ]
     justification: Annotated[
         str,
-        field_constraints("justification"),
+        JUSTIFICATION,
         Field(description="The reason, for the audit log.", examples=["The outage is over."]),
     ]
 
@@ -59,7 +56,7 @@ class SkipDeadLetterIn(RetryDeadLetterIn):
 
     evidence: Annotated[
         str,
-        field_constraints("evidence"),
+        JUSTIFICATION,
         Field(
             description="Evidence that skipping the message loses nothing.", examples=["Applied by hand, ticket 4711."]
         ),

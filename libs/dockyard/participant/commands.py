@@ -7,7 +7,7 @@ import msgspec
 
 from dockyard.errors import InvalidRequestError
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
-from dockyard.validation import validate_field
+from dockyard.validation import KEYWORD, TRANSACTION_ID
 
 E_co = TypeVar("E_co", covariant=True)
 
@@ -41,8 +41,8 @@ def build_claim_request(
     Raises:
         InvalidRequestError: If the transaction id or the step is malformed, or the id is too long for a prepare.
     """
-    validate_field("transaction_id", key.transaction_id)
-    validate_field("step", key.step)
+    TRANSACTION_ID.check("transaction_id", key.transaction_id)
+    KEYWORD.check("step", key.step)
     # Only the prepare is checked: the rollback of a transaction that could not be prepared must still succeed.
     if (
         key.operation is Operation.DO

@@ -1,4 +1,27 @@
-"""Resilience patterns: retries, circuit breakers, bulkheads, hedging, rate limits and load shedding.
+"""Protection from overload and from failing dependencies.
 
-See docs/patterns.md.
+Incoming requests
+    Three FastAPI dependencies work on `service.app`. A rejected request gets 429 and `Retry-After`::
+
+        @service.app.post("/trips", dependencies=[Depends(rate_limit("100/10s")), Depends(admit)])
+        async def create_trip(): ...
+
+        @service.app.get("/trips", dependencies=[Depends(priority(Priority.SHEDDABLE))])
+        async def list_trips(): ...
+
+    `rate_limit` limits each client, `admit` applies an adaptive concurrency limit, and `priority` marks the routes to
+    shed first (`Priority` is in `dockyard.runtime`). A gRPC servicer calls `service.check_rate_limit` and
+    `service.admission.slot()` instead. `Service.admission_control` installs an `AdmissionController` with other limits,
+    or with `Backpressure`.
+
+Outgoing calls
+    `Service.http_client` declares a `ResilientHttpClient`, and `Service.grpc_client` a `GrpcServiceClient`. Each
+    applies a `CallPolicy`: a deadline, retries within a retry budget, a circuit breaker and a bulkhead::
+
+        visas = service.http_client("visas")
+        response = await visas().post("/applications", json=application, headers={"Idempotency-Key": trip_id})
 """
+
+import lazy_loader
+
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

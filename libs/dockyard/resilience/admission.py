@@ -6,7 +6,8 @@ per-client rate limits to FastAPI routes. See docs/patterns.md and ADR 37.
 
 import asyncio
 import math
-from collections.abc import Collection, Hashable
+from collections.abc import AsyncIterator, Collection, Hashable
+from contextlib import asynccontextmanager
 
 from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, OverloadedError
 from dockyard.resilience.backpressure import Backpressure
@@ -29,7 +30,7 @@ class AdmissionController:
     Work holds its slot from `acquire` to `release`, which may be after the response to its request has been sent.
 
     Args:
-        name: The kind of work, for error messages and metrics: ``"orders"``.
+        name: The kind of work, for error messages and metrics: ``"trips"``.
         capacity: The most work that may be in flight or queued.
         latency_seconds_max: The highest latency target of the limit, and the longest wait in the queue.
         clock: The source of time.
@@ -100,6 +101,21 @@ class AdmissionController:
         """
         self._limit.finish(key, sample=sample)
         self._admit_queued()
+
+    @asynccontextmanager
+    async def slot(self) -> AsyncIterator[None]:
+        """Hold a concurrency slot for a block. Its latency adjusts the limit unless the block raises.
+
+        Raises:
+            OverloadedError: If accepted work lags too far, the queue is full, or no slot became free in time.
+        """
+        key, has_completed = object(), False
+        await self.acquire(key)
+        try:
+            yield
+            has_completed = True
+        finally:
+            self.release(key, sample=has_completed)
 
     def _queue_length_max(self) -> float:
         unused = self._capacity - len(self.in_flight)

@@ -1,18 +1,9 @@
 """Rate limits and load shedding for FastAPI routes. A rejected request gets 429 and `Retry-After`.
 
 See docs/patterns.md and ADR 37.
-
-Example:
-    add_admission_control(app, rate_limiter, controller, reject_early=["POST /trips"])
-
-    @app.post("/trips", dependencies=[Depends(rate_limit("100/10s"))])
-    async def create_trip(): ...
-
-    @app.get("/trips", dependencies=[Depends(priority(Priority.SHEDDABLE))])
-    async def list_trips(): ...
 """
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from typing import Annotated
 
 from fastapi import Depends, FastAPI, Request, Response
@@ -23,12 +14,18 @@ from dockyard.errors import OverloadedError
 from dockyard.http.normalisation import route_path
 from dockyard.http.problem_details import to_problem_response
 from dockyard.resilience.admission import AdmissionController
-from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.resilience.gcra import RateLimitDecision, RateLimitPolicy
 from dockyard.resilience.rate_limiter import RateLimiter
+from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import Priority, current_request, set_request_context
 from dockyard.telemetry import metrics
 
+# The limits of the controller that `admit` uses if the service declares none.
+DEFAULT_CAPACITY = 256
+DEFAULT_LATENCY_SECONDS_MAX = 2.5
+
 Dependency = Callable[..., Awaitable[None]]
+RateLimit = str | RateLimitPolicy
 
 
 def add_admission_control(
@@ -50,22 +47,42 @@ def add_admission_control(
     app.state.rate_limiter = rate_limiter
     app.state.admission_controller = controller
     if controller is not None:
-        app.add_middleware(_EarlyRejectionMiddleware, controller, reject_early)
+        app.add_middleware(EarlyRejectionMiddleware, reject_early)
 
 
-class _EarlyRejectionMiddleware:
+def get_admission_controller(app: FastAPI) -> AdmissionController:
+    """Return an application's admission controller. If it has none, give it one with the default limits."""
+    if getattr(app.state, "admission_controller", None) is None:
+        app.state.admission_controller = AdmissionController(
+            "requests", capacity=DEFAULT_CAPACITY, latency_seconds_max=DEFAULT_LATENCY_SECONDS_MAX, clock=SystemClock()
+        )
+    controller: AdmissionController = app.state.admission_controller
+    return controller
+
+
+async def check_rate_limit(app: FastAPI, policy: RateLimit, client: str) -> RateLimitDecision:
+    """Count one request against a client's quota in the application's rate limiter, or raise `RateLimitedError`."""
+    limiter: RateLimiter | None = getattr(app.state, "rate_limiter", None)
+    if limiter is None:
+        raise RuntimeError("rate_limit needs a rate limiter: use it on the app of a running Service")
+    decision = await limiter.acquire(RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy, client)
+    decision.raise_if_denied()
+    return decision
+
+
+class EarlyRejectionMiddleware:
     """ASGI middleware that sheds requests before routing and parsing, so that rejections are cheap under overload."""
 
-    def __init__(self, app: ASGIApp, controller: AdmissionController, operations: Collection[str]) -> None:
+    def __init__(self, app: ASGIApp, operations: Collection[str]) -> None:
         self._app = app
-        self._controller = controller
         self._operations = operations
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Reject a listed operation if the admission controller has no capacity, and pass on all others."""
         handler = self._app
         if scope["type"] == "http" and f"{scope['method']} {route_path(scope)}" in self._operations:
             try:
-                self._controller.check()
+                get_admission_controller(scope["app"]).check()
             except OverloadedError as error:
                 handler = response = to_problem_response(error, scope)
                 metrics.HTTP_REQUESTS.labels(scope["method"], route_path(scope), response.status_code).inc()
@@ -78,17 +95,17 @@ async def client_address(request: Request) -> str:
 
 
 def rate_limit(
-    policy: str | RateLimitPolicy, *, key: Callable[..., Awaitable[str] | str] = client_address
+    policy: RateLimit | Callable[[], RateLimit], *, key: Callable[..., Awaitable[str] | str] = client_address
 ) -> Dependency:
     """Create a FastAPI dependency that rate-limits each client and reports its quota in `RateLimit` headers.
 
-    The application needs `add_admission_control`. As with any FastAPI dependency, the headers are not added to a
-    `Response` object that a route returns itself.
-
-    With a `RedisRateLimiter`, the limit is shared by all replicas, and is per process while Redis is unavailable.
+    Uses GCRA (ITU-T I.371) in one Redis script, so the limit is shared by all replicas. It is per process if the
+    service has no Redis, or while Redis is unavailable. As with any FastAPI dependency, the headers are not added to a
+    `Response` object that a route returns itself. In a gRPC servicer, use `Service.check_rate_limit`.
 
     Args:
         policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
+            A function is called for each request, so it can read the service's settings.
         key: A dependency that returns the identity to limit by. Defaults to the client's IP address.
 
     Raises:
@@ -98,14 +115,24 @@ def rate_limit(
     parsed = RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy
 
     async def limit_rate(request: Request, response: Response, client: Annotated[str, Depends(key)]) -> None:
-        limiter: RateLimiter | None = getattr(request.app.state, "rate_limiter", None)
-        if limiter is None:
-            raise RuntimeError("rate_limit needs a rate limiter: call add_admission_control(app, …) at start-up")
-        decision = await limiter.acquire(parsed, client)
-        decision.raise_if_denied()
+        decision = await check_rate_limit(request.app, parsed() if callable(parsed) else parsed, client)
         response.headers.update(decision.headers)
 
     return limit_rate
+
+
+async def admit(request: Request) -> AsyncIterator[None]:
+    """Hold a slot of the service's adaptive concurrency limit while a request runs. Use it as `Depends(admit)`.
+
+    Requests queue briefly if no slot is free. By default, at most 256 are in flight or queued, and the limit shrinks if
+    they take longer than 2.5 seconds, or ten times as long as without load. `Service.admission_control` changes that.
+    In a gRPC servicer, use `async with service.admission.slot()`.
+
+    Raises:
+        OverloadedError: If the service has no capacity; becomes 429 with ``Retry-After``.
+    """
+    async with get_admission_controller(request.app).slot():
+        yield
 
 
 def priority(level: Priority) -> Dependency:

@@ -17,7 +17,7 @@ class Backpressure:
     """A backpressure check that rejects new work while any backlog lags by more than its limit.
 
     Args:
-        name: The kind of work, for error messages and metrics: ``"orders"``.
+        name: The kind of work, for error messages and metrics: ``"trips"``.
         lag_seconds_max: The highest acceptable lag of each backlog.
         lag_seconds: The current lag of each backlog. Background tasks keep this mapping up to date.
     """

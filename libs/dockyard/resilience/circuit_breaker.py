@@ -106,8 +106,8 @@ class CircuitBreaker:
 
         Args:
             work: Makes one call to the dependency.
-            key: Calls with the same key count once in the window, so that one customer's failing card cannot open the
-                breaker for all customers. By default every call counts.
+            key: Calls with the same key count once in the window, so that one user's failing input cannot open the
+                breaker for all users. By default every call counts.
 
         Raises:
             UnavailableError: If the breaker is open. `work` did not run.

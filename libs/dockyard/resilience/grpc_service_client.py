@@ -53,5 +53,5 @@ class GrpcServiceClient:
         )
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
-        """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release held stock."""
+        """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
         return await call_unary(method, request, timeout_seconds)

@@ -18,10 +18,10 @@ from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.failure_classification import as_failure, response_failure
 from dockyard.runtime.outbound_proxy import proxy_for
 
-# Request extension: see `key` in `CircuitBreaker.call`.
 BREAKER_KEY = "dockyard.breaker_key"
-# Response extension: True if the server may have processed an earlier attempt of the request.
+"""The name of a request extension. Failing requests with the same value count once towards opening the breaker."""
 EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
+"""The name of a response extension that is True if the server may have processed an earlier attempt of the request."""
 _STREAM = "dockyard.stream"
 
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})  # RFC 9110 §9.2.2
@@ -47,7 +47,7 @@ class ResilientHttpClient(httpx.AsyncClient):
     `HttpInDoubtError`; both are an `httpx.TransportError`.
 
     httpx's read timeout limits each attempt as a whole. With `stream()`, the policy covers a successful response only
-    up to its headers. Requests carry the trace context but no baggage, which may contain customer data.
+    up to its headers. Requests carry the trace context but no baggage, which may contain personal data.
 
     Args:
         base_url: The dependency's URL. It also selects the proxy from `http_proxy`, `https_proxy` and `no_proxy`.

@@ -1,6 +1,6 @@
 """Cohort scheduling: delay new work briefly so that it passes through several batching stages as one group.
 
-A batch costs about the same regardless of its size, and a batcher starts as soon as it is free. Sixteen orders that
+A batch costs about the same regardless of its size, and a batcher starts as soon as it is free. Sixteen sagas that
 pass through five batchers therefore split into five small groups, one at each batcher. To prevent that, new work waits
 once, before the first batcher, until it is a large enough share of all current work. No later wait is needed: the items
 of a batch finish together, so they reach the next batcher together (Larus and Parkes, USENIX ATC 2002). See ADR 30.
@@ -20,7 +20,7 @@ CONCURRENCY_MIN = 3
 # A cohort of this size gains little from more items.
 COHORT_SIZE_TARGET = 32
 # The longest wait is this multiple of the median duration of a cohort's first batch. That duration depends on the
-# machine and its load but not on peers, so a slow payment provider does not raise the limit. In-flight work needs about
+# machine and its load but not on peers, so a slow outside system does not raise the limit. In-flight work needs about
 # a dozen such durations to finish.
 LINGER_BATCH_DURATIONS = 20
 LINGER_SECONDS_MAX = 0.5

@@ -1,4 +1,4 @@
-"""Envelope encryption of short strings, such as card tokens, for the holder of a private key.
+"""Envelope encryption of short strings, such as passport numbers, for the holder of a private key.
 
 A ciphertext has the form `1~KEY~BYTES`: the format version, the id of the recipient's key, and a base64url payload. The
 payload is a data key encrypted with HPKE (RFC 9180: X25519, HKDF-SHA256, AES-128-GCM), a nonce, and the text encrypted
@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
-# A key in a setting: 32 bytes in base64url.
 KEY_PATTERN = "[A-Za-z0-9_-]{43}"
+"""A regular expression for a key in a setting: 32 bytes in base64url."""
 VERSION, SEPARATOR = "1", "~"
 # How long a process encrypts with one data key.
 DATA_KEY_LIFETIME_SECONDS = 3600.0
@@ -108,7 +108,7 @@ class EnvelopeDecryptor:
 
 
 def is_encrypted(text: str) -> bool:
-    """Return True if a string, such as a card token, looks encrypted: it contains the ciphertext separator `~`."""
+    """Return True if a string looks encrypted: it contains the ciphertext separator `~`."""
     return SEPARATOR in text
 
 

@@ -8,7 +8,7 @@ _TIMESTAMP_LIMIT = 1 << 48
 
 
 def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
-    """Build an id that sorts by creation time, such as `ord_0192f3c1a5b37cde8f0123456789abcd`.
+    """Build an id that sorts by creation time, such as `trip_0192f3c1a5b37cde8f0123456789abcd`.
 
     The prefix is followed by a UUIDv7 in hexadecimal: a 48-bit timestamp, the version, the variant and 74 random bits.
     `random` must be `RANDOM_BYTES` long.

@@ -95,6 +95,7 @@ class RequestContext(msgspec.Struct, frozen=True):
 BACKGROUND_CONTEXT = RequestContext()
 _current: ContextVar[RequestContext] = ContextVar("request", default=BACKGROUND_CONTEXT)
 current_request = _current.get
+"""Return the `RequestContext` of the request that is being handled. Background work has no deadline."""
 
 
 class use_request_context:  # noqa: N801  (named like `suppress`; a generator would cost each request a microsecond)

@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.db.schema import check_schema
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, create_server
-from dockyard.http.app import create_admin_app, create_app
+from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letters_grpc import MESSAGE_SERVICE, DeadLetterServicer
@@ -31,8 +31,16 @@ from dockyard.messaging.subscriptions import (
 )
 from dockyard.messaging.topics import Topic
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.admission_http import (
+    EarlyRejectionMiddleware,
+    RateLimit,
+    check_rate_limit,
+    get_admission_controller,
+)
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_client import ResilientHttpClient
+from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare
@@ -123,6 +131,7 @@ class Service(Generic[S]):
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
         self._serve_dead_letters()
+        self.resource(self._reset_load_protection)
         declare(*commit_failpoints(name))
 
     @property
@@ -246,6 +255,40 @@ class Service(Generic[S]):
         """Declare a gRPC client, with retries and a circuit breaker, for a service in the settings' `peers`."""
         return self.resource(lambda context: context.grpc_client(peer))
 
+    async def check_rate_limit(self, policy: RateLimit, key: str) -> None:
+        """Count one request against a client's quota, for example in a gRPC servicer. Routes use `rate_limit`.
+
+        Args:
+            policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share the quota.
+            key: The identity to limit by.
+
+        Raises:
+            RateLimitedError: If the client has used its quota.
+        """
+        await check_rate_limit(self.app, policy, key)
+
+    @property
+    def admission(self) -> AdmissionController:
+        """The adaptive concurrency limit of the current run, which the dependency `admit` also uses."""
+        return get_admission_controller(self.app)
+
+    def admission_control(
+        self, create: Callable[[ServiceContext], AdmissionController], *, reject_early: Collection[str] = ()
+    ) -> None:
+        """Replace the default `admission` controller, to set its limits or to add backpressure.
+
+        Args:
+            create: Returns the controller. It is called at startup.
+            reject_early: Operations without path parameters, such as ``"POST /trips"``, that are rejected before
+                routing and parsing while the controller has no capacity. This makes rejections cheap.
+        """
+
+        def install(context: ServiceContext) -> None:
+            self.app.state.admission_controller = create(context)
+
+        self.resource(install)
+        self.app.add_middleware(EarlyRejectionMiddleware, reject_early)
+
     def add_servicer(
         self, name: str, create: Callable[[], Any], register: Callable[[Any, Any], None], *, admin: bool = False
     ) -> None:
@@ -313,6 +356,8 @@ class Service(Generic[S]):
                 for hook in context.shutdown_hooks:
                     hook()
 
+            init_request_metrics(self.app)
+            init_request_metrics(self.admin_app)
             yield ServiceComponents(
                 app=self.app,
                 admin_app=self.admin_app,
@@ -345,6 +390,16 @@ class Service(Generic[S]):
         self.add_servicer(
             MESSAGE_SERVICE, lambda: DeadLetterServicer(admin()), add_MessageServiceServicer_to_server, admin=True
         )
+
+    async def _reset_load_protection(self, context: ServiceContext) -> None:
+        """Give a new run its own rate limiter and admission controller."""
+        settings, limiter = context.settings, context.safeguards.rate_limiter
+        if limiter is None and settings.redis_url:
+            limiter = await context.exit_stack.enter_async_context(
+                open_rate_limiter(settings.redis_url, settings.redis_namespace, self.name, context.clock)
+            )
+        self.app.state.rate_limiter = self.admin_app.state.rate_limiter = limiter or LocalRateLimiter(context.clock)
+        self.app.state.admission_controller = None
 
     async def _check_database(self) -> None:
         await self.context.database.ping()

@@ -1,1 +1,18 @@
-"""Observability: structured logs, Prometheus metrics and OpenTelemetry traces. See docs/observability.md."""
+"""Traces, metrics and logs. A service gets all three without code, and adds its own with the standard libraries.
+
+- Traces: use `opentelemetry.trace`. The `OTEL_*` variables configure the export.
+- Metrics: define a `prometheus_client.Counter`, `Gauge` or `Histogram` at module level. It appears at `/metrics` on the
+  admin port. `names` lists the framework's metrics and span attributes.
+- Logs: use `logging.getLogger(__name__)`. Each record becomes a JSON line with the trace id and the fields in `extra`.
+
+This package adds what OpenTelemetry lacks: a trace that continues through a database row::
+
+    job.traceparent = current_traceparent()
+    ...
+    with use_context(restore_context(job.traceparent)), child_span("send reminder"):
+        await send_reminder(job)
+"""
+
+import lazy_loader
+
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

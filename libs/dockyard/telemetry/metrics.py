@@ -1,143 +1,79 @@
-"""The Prometheus metrics of all services.
+"""The framework's Prometheus metrics, in the default registry, to which a service can add its own.
 
 Labels must have few distinct values, so never use an id as a label. Call `labels()` at start-up, not at the first
 event: `rate` and `increase` miss the event that creates a series, and an alert on a missing series never fires. See
 docs/observability.md.
 """
 
-from prometheus_client import (
-    CollectorRegistry,
-    Counter,
-    Gauge,
-    Histogram,
-    ProcessCollector,
-    disable_created_metrics,
-    generate_latest,
-)
+from prometheus_client import REGISTRY as REGISTRY  # noqa: PLC0414  (re-exported)
+from prometheus_client import Counter, Gauge, Histogram, disable_created_metrics, generate_latest
 
 from dockyard.telemetry import names
 
 # The `_created` series would be a third of the output, and Prometheus does not use them.
 disable_created_metrics()  # type: ignore[no-untyped-call]
 
-REGISTRY = CollectorRegistry()
-ProcessCollector(registry=REGISTRY)
-
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 # Few buckets: each adds a line per label set, and rendering a scrape blocks the event loop.
 _BATCH_SIZE_BUCKETS = (1, 4, 16, 64, 256)
 _DURATION_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0)
-# An order waits for the payment provider, and may wait for a service to recover.
-_ORDER_DURATION_BUCKETS = (0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0)
 
-HTTP_REQUESTS = Counter(
-    names.METRIC_HTTP_REQUESTS, "HTTP requests handled", ("method", "route", "status"), registry=REGISTRY
-)
+HTTP_REQUESTS = Counter(names.METRIC_HTTP_REQUESTS, "HTTP requests handled", ("method", "route", "status"))
 HTTP_DURATION_SECONDS = Histogram(
     names.METRIC_HTTP_DURATION_SECONDS,
     "Duration of HTTP requests in seconds",
     ("method", "route"),
     buckets=_DURATION_BUCKETS,
-    registry=REGISTRY,
 )
-GRPC_CALLS = Counter(names.METRIC_GRPC_CALLS, "gRPC calls handled", ("method", "code"), registry=REGISTRY)
+GRPC_CALLS = Counter(names.METRIC_GRPC_CALLS, "gRPC calls handled", ("method", "code"))
 GRPC_DURATION_SECONDS = Histogram(
-    names.METRIC_GRPC_DURATION_SECONDS,
-    "Duration of gRPC calls in seconds",
-    ("method",),
-    buckets=_DURATION_BUCKETS,
-    registry=REGISTRY,
+    names.METRIC_GRPC_DURATION_SECONDS, "Duration of gRPC calls in seconds", ("method",), buckets=_DURATION_BUCKETS
 )
-BATCH_SIZE = Histogram(
-    names.METRIC_BATCH_SIZE, "Number of items per batch", ("batch",), buckets=_BATCH_SIZE_BUCKETS, registry=REGISTRY
-)
+BATCH_SIZE = Histogram(names.METRIC_BATCH_SIZE, "Number of items per batch", ("batch",), buckets=_BATCH_SIZE_BUCKETS)
 BATCH_DURATION_SECONDS = Histogram(
-    names.METRIC_BATCH_DURATION_SECONDS,
-    "Processing time per batch in seconds",
-    ("batch",),
-    buckets=_DURATION_BUCKETS,
-    registry=REGISTRY,
+    names.METRIC_BATCH_DURATION_SECONDS, "Processing time per batch in seconds", ("batch",), buckets=_DURATION_BUCKETS
 )
-ORDERS_PLACED = Counter(names.METRIC_ORDERS_PLACED, "Orders placed", ("coordination",), registry=REGISTRY)
-ORDER_DURATION_SECONDS = Histogram(
-    names.METRIC_ORDER_DURATION_SECONDS,
-    "Seconds from the placement of an order to its confirmation or rejection",
-    ("coordination", "outcome"),
-    buckets=_ORDER_DURATION_BUCKETS,
-    registry=REGISTRY,
-)
-SAGAS_FINISHED = Counter(
-    names.METRIC_SAGAS_FINISHED, "Sagas that finished or were parked", ("saga", "outcome"), registry=REGISTRY
-)
-SAGAS_RUNNING = Gauge(names.METRIC_SAGAS_RUNNING, "Sagas running on this replica", registry=REGISTRY)
+SAGAS_FINISHED = Counter(names.METRIC_SAGAS_FINISHED, "Sagas that finished or were parked", ("saga", "outcome"))
+SAGAS_RUNNING = Gauge(names.METRIC_SAGAS_RUNNING, "Sagas running on this replica")
 SAGA_WRITES_FENCED = Counter(
     names.METRIC_SAGA_WRITES_FENCED,
     "Saga log writes that were fenced off because another replica may own the saga",
     ("reason",),
-    registry=REGISTRY,
 )
-FENCING_TOKEN = Gauge(
-    names.METRIC_FENCING_TOKEN, "Fencing token of this replica, or 0 while it has no valid lease", registry=REGISTRY
-)
-LEASE_REMAINING_SECONDS = Gauge(
-    names.METRIC_LEASE_REMAINING_SECONDS, "Seconds until this replica's lease expires", registry=REGISTRY
-)
-CLUSTER_MEMBERS = Gauge(names.METRIC_CLUSTER_MEMBERS, "Replicas of this service that hold a lease", registry=REGISTRY)
-EVENTS_PUBLISHED = Counter(names.METRIC_EVENTS_PUBLISHED, "Events sent to the broker", ("topic",), registry=REGISTRY)
-EVENTS_CONSUMED = Counter(names.METRIC_EVENTS_CONSUMED, "Events consumed", ("group", "topic"), registry=REGISTRY)
-CLOCK_SKEW_SECONDS = Gauge(
-    names.METRIC_CLOCK_SKEW_SECONDS, "Seconds that the peer's clock is ahead of ours", ("peer",), registry=REGISTRY
-)
-BREAKER_OPEN = Gauge(names.METRIC_BREAKER_OPEN, "1 while the circuit breaker is open", ("peer",), registry=REGISTRY)
+FENCING_TOKEN = Gauge(names.METRIC_FENCING_TOKEN, "Fencing token of this replica, or 0 while it has no valid lease")
+LEASE_REMAINING_SECONDS = Gauge(names.METRIC_LEASE_REMAINING_SECONDS, "Seconds until this replica's lease expires")
+CLUSTER_MEMBERS = Gauge(names.METRIC_CLUSTER_MEMBERS, "Replicas of this service that hold a lease")
+EVENTS_PUBLISHED = Counter(names.METRIC_EVENTS_PUBLISHED, "Events sent to the broker", ("topic",))
+EVENTS_CONSUMED = Counter(names.METRIC_EVENTS_CONSUMED, "Events consumed", ("group", "topic"))
+CLOCK_SKEW_SECONDS = Gauge(names.METRIC_CLOCK_SKEW_SECONDS, "Seconds that the peer's clock is ahead of ours", ("peer",))
+BREAKER_OPEN = Gauge(names.METRIC_BREAKER_OPEN, "1 while the circuit breaker is open", ("peer",))
 # Set through `dockyard.runtime.lag_registry`, so that a lag keeps growing between reports.
 LAG_SECONDS = Gauge(
-    names.METRIC_LAG_SECONDS,
-    "Seconds since the component was last known to be up to date",
-    ("component",),
-    registry=REGISTRY,
+    names.METRIC_LAG_SECONDS, "Seconds since the component was last known to be up to date", ("component",)
 )
 BACKLOG_ITEMS = Gauge(
-    names.METRIC_BACKLOG_ITEMS,
-    "Unfinished items of the component, excluding parked ones",
-    ("component",),
-    registry=REGISTRY,
+    names.METRIC_BACKLOG_ITEMS, "Unfinished items of the component, excluding parked ones", ("component",)
 )
-PARKED_ITEMS = Gauge(
-    names.METRIC_PARKED_ITEMS, "Parked or dead-lettered items that need an operator", ("component",), registry=REGISTRY
-)
-DATABASE_CONNECTIONS = Gauge(
-    names.METRIC_DATABASE_CONNECTIONS, "Database connections in use", ("pool",), registry=REGISTRY
-)
+PARKED_ITEMS = Gauge(names.METRIC_PARKED_ITEMS, "Parked or dead-lettered items that need an operator", ("component",))
+DATABASE_CONNECTIONS = Gauge(names.METRIC_DATABASE_CONNECTIONS, "Database connections in use", ("pool",))
 DATABASE_CONNECTIONS_MAX = Gauge(
-    names.METRIC_DATABASE_CONNECTIONS_MAX, "Maximum size of the database connection pool", ("pool",), registry=REGISTRY
+    names.METRIC_DATABASE_CONNECTIONS_MAX, "Maximum size of the database connection pool", ("pool",)
 )
-DATABASE_COMMITS = Counter(names.METRIC_DATABASE_COMMITS, "Database transactions committed", registry=REGISTRY)
-DATABASE_STATEMENTS = Counter(
-    names.METRIC_DATABASE_STATEMENTS, "SQL statements run directly on the driver", registry=REGISTRY
-)
-CONCURRENCY_LIMIT = Gauge(
-    names.METRIC_CONCURRENCY_LIMIT, "Current adaptive concurrency limit", ("component",), registry=REGISTRY
-)
-IN_FLIGHT = Gauge(names.METRIC_IN_FLIGHT, "Admitted work that holds a slot", ("component",), registry=REGISTRY)
+DATABASE_COMMITS = Counter(names.METRIC_DATABASE_COMMITS, "Database transactions committed")
+DATABASE_STATEMENTS = Counter(names.METRIC_DATABASE_STATEMENTS, "SQL statements run directly on the driver")
+CONCURRENCY_LIMIT = Gauge(names.METRIC_CONCURRENCY_LIMIT, "Current adaptive concurrency limit", ("component",))
+IN_FLIGHT = Gauge(names.METRIC_IN_FLIGHT, "Admitted work that holds a slot", ("component",))
 ADMISSION_QUEUE_LENGTH = Gauge(
-    names.METRIC_ADMISSION_QUEUE_LENGTH, "Requests waiting for a concurrency slot", ("component",), registry=REGISTRY
+    names.METRIC_ADMISSION_QUEUE_LENGTH, "Requests waiting for a concurrency slot", ("component",)
 )
 REQUESTS_REJECTED = Counter(
-    names.METRIC_REQUESTS_REJECTED,
-    "Requests rejected by load shedding or backpressure",
-    ("component",),
-    registry=REGISTRY,
+    names.METRIC_REQUESTS_REJECTED, "Requests rejected by load shedding or backpressure", ("component",)
 )
 BACKGROUND_TASK_RESTARTS = Counter(
-    names.METRIC_BACKGROUND_TASK_RESTARTS,
-    "Restarts of a background task after it failed or returned",
-    ("task",),
-    registry=REGISTRY,
+    names.METRIC_BACKGROUND_TASK_RESTARTS, "Restarts of a background task after it failed or returned", ("task",)
 )
-PURGED_ROWS = Counter(
-    names.METRIC_PURGED_ROWS, "Records deleted after their retention period", ("component",), registry=REGISTRY
-)
+PURGED_ROWS = Counter(names.METRIC_PURGED_ROWS, "Records deleted after their retention period", ("component",))
 
 
 def render() -> bytes:

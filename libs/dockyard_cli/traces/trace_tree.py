@@ -4,13 +4,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from dockyard.telemetry import names
 from dockyard_cli.traces.spans import Span, decode_spans
 from dockyard_cli.traces.store import SpanStore
-
-# Span attributes that identify an order. Only the first is set in every coordination mode. If its span is lost because
-# the process was killed, the other attributes still lead to the trace.
-ORDER_ID_ATTRIBUTES = (names.ORDER_ID, names.SAGA_ID, names.TRANSACTION_ID, names.EVENT_SUBJECT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +43,7 @@ def find_traces(store: SpanStore, order_id: str) -> list[TraceTree]:
         span.trace_id
         for request in store.search(order_id.encode())
         for span in decode_spans(request)
-        if any(_matches_order(span.attributes.get(name), order_id) for name in ORDER_ID_ATTRIBUTES)
+        if any(_matches_order(value, order_id) for value in span.attributes.values())
     }
     return sorted((load_trace(store, trace_id) for trace_id in trace_ids), key=lambda trace: trace.start_ns)
 

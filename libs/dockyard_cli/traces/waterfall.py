@@ -12,8 +12,8 @@ from dockyard_cli.tables import INDENT, wrap_text
 from dockyard_cli.traces.trace_tree import SpanTreeRow, TraceTree
 
 NS_PER_MS = 1_000_000
-# The attributes that follow a span's name.
-DISPLAY_ATTRIBUTES = (names.HTTP_STATUS, names.COORDINATION, names.ORDER_STATUS, names.SAGA_OUTCOME)
+# The attributes whose values follow a span's name, by the end of their names. An application can add its own.
+DISPLAY_SUFFIXES = (names.HTTP_STATUS, ".coordination", ".status", ".outcome")
 # Maximum indentation depth.
 DEPTH_MAX = 20
 # Width reserved for a span's name and details. Bars get the rest, and are omitted if that is below the minimum.
@@ -52,7 +52,7 @@ class WaterfallChart:
         text.append(" " * min(row.depth, DEPTH_MAX))
         text.append(escape_unprintable(span.service), "bold")
         text.append(f" {escape_unprintable(span.name)}")
-        values = (str(span.attributes[name]) for name in DISPLAY_ATTRIBUTES if name in span.attributes)
+        values = (str(value) for name, value in span.attributes.items() if name.endswith(DISPLAY_SUFFIXES))
         text.append("".join(f" {escape_unprintable(value)}" for value in values), "dim")
         if span.events:
             labels = (name if count == 1 else f"{name} ×{count}" for name, count in Counter(span.events).items())

@@ -14,7 +14,7 @@ from dockyard.participant.grpc_command_execution import execute_batch
 from dockyard.participant.grpc_command_stream import CommandStreamHandler
 from dockyard.runtime.clock import Clock
 from dockyard.v1 import participant_pb2
-from dockyard.validation import validate_field
+from dockyard.validation import IDEMPOTENCY_KEY
 from inventory.application import InventoryApplicationService
 from inventory.domain import DeductionLine, new_product
 from inventory.handlers import DEDUCT_STOCK
@@ -125,7 +125,7 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
 
 
 def _validate_key(key: str) -> str:
-    return validate_field("idempotency_key", key)
+    return IDEMPOTENCY_KEY.check("idempotency_key", key)
 
 
 def _lines_from_proto(lines: Sequence[kernel_pb2.Line]) -> list[DeductionLine]:

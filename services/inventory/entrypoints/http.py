@@ -6,11 +6,13 @@ from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
 from dockyard.http.app import idempotency_key
-from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from dockyard.validation import TRANSACTION_ID
 from inventory.application import InventoryApplicationService
 from inventory.domain import LINES_MAX, ON_HAND_MAX, QUANTITY_MAX, DeductionLine, new_product
 from inventory.handlers import DEDUCT_STOCK
+from shop.fields import CURRENCY, ID, TEXT
 from shop.money import Money
 
 PAGE_SIZE_MAX = 1000
@@ -19,12 +21,10 @@ PRODUCTS_MAX = 1000
 PRODUCTS_BODY_BYTES_MAX = 256 * 1024
 RESTOCK = "restock"
 
-Sku = Annotated[
-    str, field_constraints("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])
-]
+Sku = Annotated[str, ID, Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
 TransactionId = Annotated[
     str,
-    field_constraints("transaction_id"),
+    TRANSACTION_ID,
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
@@ -37,18 +37,16 @@ class MoneyIn(RequestBody):
         description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
         examples=[4999],
     )
-    currency: Annotated[
-        str, field_constraints("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])
-    ]
+    currency: Annotated[str, CURRENCY, Field(description="ISO 4217 currency code.", examples=["EUR"])]
 
 
 class ProductIn(RequestBody):
     sku: Annotated[
         str,
-        field_constraints("sku"),
+        ID,
         Field(description="The stock keeping unit (SKU) that orders refer to.", examples=["chair"]),
     ]
-    name: Annotated[str, field_constraints("name"), Field(description="The display name.", examples=["Office chair"])]
+    name: Annotated[str, TEXT, Field(description="The display name.", examples=["Office chair"])]
     price: MoneyIn = Field(description="The price of one unit.")
     on_hand: int = Field(
         default=0, ge=0, le=ON_HAND_MAX, description="The initial stock. Ignored if the product exists.", examples=[100]

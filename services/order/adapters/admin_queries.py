@@ -18,7 +18,7 @@ from dockyard.saga import timeline
 from dockyard.saga.definition import Saga
 from dockyard.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, SagaLog, StoredSaga
 from dockyard.saga.state_machine import SagaPhase, SagaState, current_step, fold
-from dockyard.validation import validate_field
+from dockyard.validation import TRANSACTION_ID
 from order.adapters.queries import PostgresOrderQueries
 from order.admin_ports import (
     AdminActionPage,
@@ -124,7 +124,7 @@ class PostgresAdminQueries:
         """Return a page of summaries of unfinished checkouts and cancellations, oldest first."""
         params = {
             "state": validate_state_filter(state),
-            "after": after and validate_field("transaction_id", after),
+            "after": after and TRANSACTION_ID.check("transaction_id", after),
             "limit": limit + 1,
         }
         async with self._database.read() as connection:
@@ -141,7 +141,7 @@ class PostgresAdminQueries:
 
     async def get(self, transaction_id: str) -> TransactionSummary:
         """Return the operator's summary of one checkout (in any coordination mode) or cancellation, finished or not."""
-        target = await self.load_target(validate_field("transaction_id", transaction_id))
+        target = await self.load_target(TRANSACTION_ID.check("transaction_id", transaction_id))
         return replace(self._to_summary(target), customer_id=await self._load_customer_id(target))
 
     async def _load_customer_id(self, target: AdminActionTarget) -> str:
@@ -152,12 +152,12 @@ class PostgresAdminQueries:
 
     async def list_actions(self, transaction_id: str, limit: int, before: str) -> AdminActionPage:
         """Return a page of the audit log of admin actions, newest first."""
-        params = {"before": validate_field("transaction_id", before or ACTION_ID_MAX), "limit": limit + 1}
+        params = {"before": TRANSACTION_ID.check("transaction_id", before or ACTION_ID_MAX), "limit": limit + 1}
         async with self._database.read() as connection:
             rows = await (
                 connection.execute(
                     SELECT_ACTIONS_BY_TRANSACTION,
-                    {**params, "transaction_id": validate_field("transaction_id", transaction_id)},
+                    {**params, "transaction_id": TRANSACTION_ID.check("transaction_id", transaction_id)},
                 )
                 if transaction_id
                 else connection.execute(SELECT_ACTIONS, params)

@@ -2,17 +2,27 @@
 
 from collections.abc import Iterable
 
-from dockyard.telemetry import metrics
+from prometheus_client import Counter, Histogram
+
 from order.domain import COORDINATIONS, OrderConfirmed, OrderRejected, OrderStatus
 from order.ports import OrderStreamAppend
+
+ORDERS_PLACED = Counter("dockyard_orders_placed", "Orders placed", ("coordination",))
+ORDER_DURATION_SECONDS = Histogram(
+    "dockyard_order_duration_seconds",
+    "Seconds from the placement of an order to its confirmation or rejection",
+    ("coordination", "outcome"),
+    # An order waits for the payment provider, and may wait for a service to recover.
+    buckets=(0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0),
+)
 
 # An order that is cancelled while pending counts as placed, but has no duration sample.
 OUTCOME_BY_EVENT = {OrderConfirmed: OrderStatus.CONFIRMED, OrderRejected: OrderStatus.REJECTED}
 
 for _coordination in COORDINATIONS:
-    metrics.ORDERS_PLACED.labels(_coordination)
+    ORDERS_PLACED.labels(_coordination)
     for _outcome in OUTCOME_BY_EVENT.values():
-        metrics.ORDER_DURATION_SECONDS.labels(_coordination, _outcome)
+        ORDER_DURATION_SECONDS.labels(_coordination, _outcome)
 
 
 def record_order_metrics(changes: Iterable[OrderStreamAppend]) -> None:
@@ -23,8 +33,8 @@ def record_order_metrics(changes: Iterable[OrderStreamAppend]) -> None:
     for change in changes:
         order = change.after
         if change.version == 0:
-            metrics.ORDERS_PLACED.labels(order.coordination).inc()
+            ORDERS_PLACED.labels(order.coordination).inc()
         for event in change.events:
             if (outcome := OUTCOME_BY_EVENT.get(type(event))) is not None:
                 seconds = max(0.0, (event.at - order.placed_at).total_seconds())
-                metrics.ORDER_DURATION_SECONDS.labels(order.coordination, outcome).observe(seconds)
+                ORDER_DURATION_SECONDS.labels(order.coordination, outcome).observe(seconds)

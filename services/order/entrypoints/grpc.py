@@ -13,10 +13,16 @@ from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.page_tokens import decode_page_token, encode_page_token, resolve_page_size
 from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.resilience.rate_limiter import RateLimiter
-from dockyard.validation import invalid_fields_error, validate_field, validate_timestamp, validate_version
+from dockyard.validation import (
+    IDEMPOTENCY_KEY,
+    invalid_fields_error,
+    validate_timestamp,
+    validate_version,
+)
 from order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
 from order.domain import LINES_MAX, Address, OrderLine
 from order.read_ports import OrderQueries, TimelineReader, to_order_view
+from shop.fields import ADDRESS_FIELDS, ID
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
 
@@ -44,9 +50,9 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
 
     async def PlaceOrder(self, request: order_pb2.PlaceOrderRequest, context: Context) -> order_pb2.PlaceOrderResponse:
         order_input = PlaceOrderInput(
-            customer_id=validate_field("customer_id", request.customer_id),
+            customer_id=ID.check("customer_id", request.customer_id),
             lines=_parse_lines(request),
-            card_token=validate_field("card_token", request.card_token),
+            card_token=ID.check("card_token", request.card_token),
             ship_to=_parse_address(request.ship_to),
             coordination=request.coordination or "orchestrated",
         )
@@ -58,7 +64,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         )
 
     async def GetOrder(self, request: order_pb2.GetOrderRequest, context: Context) -> order_pb2.GetOrderResponse:
-        order_id = validate_field("order_id", request.order_id)
+        order_id = ID.check("order_id", request.order_id)
         match request.WhichOneof("as_of"):
             case "version":
                 view, position = await self._queries.get_as_of(order_id, version=validate_version(request.version))
@@ -84,14 +90,14 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     async def GetOrderHistory(
         self, request: order_pb2.GetOrderHistoryRequest, context: Context
     ) -> order_pb2.GetOrderHistoryResponse:
-        recorded = await self._queries.get_events(validate_field("order_id", request.order_id))
+        recorded = await self._queries.get_events(ID.check("order_id", request.order_id))
         events = [to_message(order_pb2.HistoryEvent, event, data_json=event.data) for event in recorded]
         return order_pb2.GetOrderHistoryResponse(events=events, position=str(recorded[-1].position))
 
     async def GetOrderTimeline(
         self, request: order_pb2.GetOrderTimelineRequest, context: Context
     ) -> order_pb2.GetOrderTimelineResponse:
-        timeline, position = await self._timelines.get(validate_field("order_id", request.order_id))
+        timeline, position = await self._timelines.get(ID.check("order_id", request.order_id))
         return to_message(order_pb2.GetOrderTimelineResponse, timeline, position=str(position))
 
     async def CancelOrder(
@@ -99,7 +105,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     ) -> order_pb2.CancelOrderResponse:
         reason = request.reason or "customer changed their mind"
         options = _build_options(request, request.idempotency_key, request.wait_seconds)
-        result = await self._application.cancel(validate_field("order_id", request.order_id), reason, options)
+        result = await self._application.cancel(ID.check("order_id", request.order_id), reason, options)
         return to_message(
             order_pb2.CancelOrderResponse, order=to_order_view(result.order), position=str(result.order.position)
         )
@@ -114,19 +120,17 @@ def _build_options(
     normalised.wait_seconds = 0
     digest = hashlib.sha256(normalised.SerializeToString(deterministic=True)).digest()
     clamped_seconds = min(max(wait_seconds, 0), WAIT_SECONDS_MAX)
-    return WriteRequestOptions(validate_field("idempotency_key", key), digest, clamped_seconds)
+    return WriteRequestOptions(IDEMPOTENCY_KEY.check("idempotency_key", key), digest, clamped_seconds)
 
 
 def _parse_lines(request: order_pb2.PlaceOrderRequest) -> list[OrderLine]:
     if len(request.lines) > LINES_MAX:
         raise InvalidRequestError(f"an order must have at most {LINES_MAX} lines, not {len(request.lines)}")
-    return [OrderLine(validate_field("sku", line.sku), line.quantity) for line in request.lines]
+    return [OrderLine(ID.check("sku", line.sku), line.quantity) for line in request.lines]
 
 
 def _parse_address(message: kernel_pb2.Address) -> Address:
-    parts = {
-        name: validate_field(name, getattr(message, name)) for name in ("name", "street", "city", "postcode", "zone")
-    }
+    parts = {name: constraint.check(name, getattr(message, name)) for name, constraint in ADDRESS_FIELDS.items()}
     return Address(**parts)
 
 

@@ -6,7 +6,7 @@ import grpc
 
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token, resolve_page_size
-from dockyard.validation import validate_field
+from dockyard.validation import IDEMPOTENCY_KEY, TRANSACTION_ID
 from order.admin_ports import (
     AdminActionRequest,
     AdminActionResult,
@@ -46,7 +46,7 @@ class TransactionAdminServicer(admin_pb2_grpc.TransactionServiceServicer):
     async def GetTransaction(
         self, request: admin_pb2.GetTransactionRequest, context: Context
     ) -> admin_pb2.GetTransactionResponse:
-        transaction_id = validate_field("transaction_id", request.transaction_id)
+        transaction_id = TRANSACTION_ID.check("transaction_id", request.transaction_id)
         transaction = await self._queries.get(transaction_id)
         page = await self._queries.list_actions(transaction_id, PAGE_SIZE, "")
         return to_message(admin_pb2.GetTransactionResponse, transaction=transaction, actions=page.actions)
@@ -105,4 +105,4 @@ class TransactionAdminServicer(admin_pb2_grpc.TransactionServiceServicer):
 
 
 def _validate_key(key: str) -> str:
-    return validate_field("idempotency_key", key)
+    return IDEMPOTENCY_KEY.check("idempotency_key", key)

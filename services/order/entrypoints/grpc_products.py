@@ -6,8 +6,8 @@ from typing import Any
 import grpc
 
 from dockyard.grpc.protobuf_mapping import to_message
-from dockyard.validation import validate_field
 from order.read_ports import ProductAvailabilityReader
+from shop.fields import ID
 from shop.order.v1 import products_pb2, products_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -20,7 +20,7 @@ class ProductServicer(products_pb2_grpc.ProductServiceServicer):
     async def GetProduct(
         self, request: products_pb2.GetProductRequest, context: Context
     ) -> products_pb2.GetProductResponse:
-        view = await self._availability.get(validate_field("sku", request.sku))
+        view = await self._availability.get(ID.check("sku", request.sku))
         product = to_message(products_pb2.Product, view)
         response = products_pb2.GetProductResponse(product=product, stale=view.is_stale)
         if view.age_seconds is not None:

@@ -14,8 +14,6 @@ from dockyard.http.json_bodies import (
     RequestBody,
     ResponseBody,
     StrictJsonRoute,
-    field_constraints,
-    optional_field_constraints,
 )
 from dockyard.http.normalisation import route_path
 from dockyard.http.openapi import OpenApiResponseHeader, document_responses
@@ -23,18 +21,17 @@ from dockyard.http.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_p
 from dockyard.resilience.admission_http import priority, rate_limit
 from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.runtime.request_context import Priority
-from dockyard.validation import invalid_fields_error, validate_timestamp, validate_version
+from dockyard.validation import KEYWORD, invalid_fields_error, validate_timestamp, validate_version
 from order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
 from order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, OrderLine, OrderStatus
 from order.handlers import OrderWriteResult
 from order.read_ports import OrderQueries, OrderView, TimelineEntryKind, TimelineReader, to_order_view
+from shop.fields import ID, POSTCODE, TEXT, ZONE
 
-Sku = Annotated[
-    str, field_constraints("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])
-]
+Sku = Annotated[str, ID, Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
 OrderId = Annotated[
     str,
-    field_constraints("order_id"),
+    ID,
     Field(
         description="Replace the example with the `order_id` of an order.",
         examples=["ord_01a2b07e47337e338063262182e07f9c"],
@@ -46,7 +43,7 @@ PreferHeader = Annotated[
         alias="Prefer", description="`wait=N` waits up to N seconds for the result (RFC 7240).", examples=["wait=10"]
     ),
 ]
-CustomerFilter = Annotated[str, optional_field_constraints("customer_id")]
+CustomerFilter = Annotated[str, ID.optional]
 AfterPositionHeader = Annotated[
     str,
     Header(
@@ -56,7 +53,7 @@ AfterPositionHeader = Annotated[
     ),
 ]
 # The enum is only for OpenAPI. The domain validates the value, for both REST and gRPC.
-Coordination = Annotated[str, Field(json_schema_extra={"enum": list(COORDINATIONS)})]
+Coordination = Annotated[str, KEYWORD, Field(json_schema_extra={"enum": list(COORDINATIONS)})]
 
 POSITION_RESPONSE_HEADER = OpenApiResponseHeader(
     POSITION_HEADER,
@@ -85,15 +82,13 @@ class OrderLineIn(RequestBody):
 
 
 class AddressIn(RequestBody):
-    name: Annotated[str, field_constraints("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
-    street: Annotated[
-        str, field_constraints("street"), Field(description="Street and house number.", examples=["Quay 1"])
-    ]
-    city: Annotated[str, field_constraints("city"), Field(description="City or town.", examples=["Hamburg"])]
-    postcode: Annotated[str, field_constraints("postcode"), Field(description="Postal code.", examples=["20457"])]
+    name: Annotated[str, TEXT, Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[str, TEXT, Field(description="Street and house number.", examples=["Quay 1"])]
+    city: Annotated[str, TEXT, Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, POSTCODE, Field(description="Postal code.", examples=["20457"])]
     zone: Annotated[
         str,
-        field_constraints("zone"),
+        ZONE,
         Field(
             description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.",
             examples=["DE"],
@@ -106,28 +101,26 @@ class OrderIn(RequestBody):
 
     customer_id: Annotated[
         str,
-        field_constraints("customer_id"),
+        ID,
         Field(description="Any id for the customer. Rate limits apply per customer.", examples=["ada"]),
     ]
     lines: list[OrderLineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
     card_token: Annotated[
         str,
-        field_constraints("card_token"),
+        ID,
         Field(
             description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
             examples=["tok_ok"],
         ),
     ]
     ship_to: AddressIn = Field(description="The delivery address.")
-    coordination: Annotated[Coordination, field_constraints("coordination")] = Field(
+    coordination: Coordination = Field(
         default=ORCHESTRATED, description="The protocol that coordinates the checkout. `naive` is disabled by default."
     )
 
 
 class CancelOrderIn(RequestBody):
-    reason: Annotated[str, field_constraints("reason"), Field(description="Stored with the order.")] = (
-        "customer changed their mind"
-    )
+    reason: Annotated[str, TEXT, Field(description="Stored with the order.")] = "customer changed their mind"
 
 
 # Used if the request has no body.

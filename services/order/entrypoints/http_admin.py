@@ -13,10 +13,9 @@ from dockyard.http.json_bodies import (
     RequestBody,
     ResponseBody,
     StrictJsonRoute,
-    field_constraints,
-    optional_field_constraints,
 )
 from dockyard.http.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
+from dockyard.validation import JUSTIFICATION, KEYWORD, OPERATOR, TRANSACTION_ID
 from order.admin_ports import (
     STATE_FILTERS,
     AdminActionRequest,
@@ -29,7 +28,7 @@ RECENT_ACTIONS_MAX = 50
 
 TransactionId = Annotated[
     str,
-    field_constraints("transaction_id"),
+    TRANSACTION_ID,
     Field(
         description="Replace the example with an id from `GET /v1/transactions`.",
         examples=["ord_01a2b07e47337e338063262182e07f9c"],
@@ -37,7 +36,7 @@ TransactionId = Annotated[
 ]
 StateFilter = Annotated[
     str,
-    optional_field_constraints("state"),
+    KEYWORD.optional,
     Query(description="Filter by state. Empty selects all.", json_schema_extra={"enum": list(STATE_FILTERS)}),
 ]
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
@@ -64,12 +63,12 @@ class AdminActionIn(RequestBody):
 
     operator: Annotated[
         str,
-        field_constraints("operator"),
+        OPERATOR,
         Field(description="The operator's name, for the audit log.", examples=["ada"]),
     ]
     justification: Annotated[
         str,
-        field_constraints("justification"),
+        JUSTIFICATION,
         Field(description="The reason, for the audit log.", examples=["The outage is over."]),
     ]
 
@@ -77,12 +76,12 @@ class AdminActionIn(RequestBody):
 class SkipStepIn(AdminActionIn):
     step: Annotated[
         str,
-        optional_field_constraints("step"),
+        KEYWORD.optional,
         Field(description="The step to skip. Defaults to the step that is stuck.", examples=["charge"]),
     ] = ""
     evidence: Annotated[
         str,
-        field_constraints("evidence"),
+        JUSTIFICATION,
         Field(
             description="Evidence that the step was done or compensated.", examples=["Refunded by hand, ticket 4711."]
         ),
@@ -93,7 +92,7 @@ class SkipStepIn(AdminActionIn):
 class CloseTransactionIn(AdminActionIn):
     evidence: Annotated[
         str,
-        optional_field_constraints("evidence"),
+        JUSTIFICATION.optional,
         Field(
             description="Evidence that nothing is left to compensate. Required if the checkout has no saga log.",
             examples=["Refunded by hand, ticket 4711."],
@@ -192,7 +191,7 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
     async def list_actions(
         transaction: Annotated[
             str,
-            optional_field_constraints("transaction_id"),
+            TRANSACTION_ID.optional,
             Query(description="Filter by transaction id. Empty selects all."),
         ] = "",
         page_size: PageSize = 50,

@@ -15,7 +15,7 @@ from dockyard.participant.grpc_command_execution import execute_batch
 from dockyard.participant.grpc_command_stream import CommandStreamHandler
 from dockyard.runtime.clock import Clock
 from dockyard.v1 import participant_pb2
-from dockyard.validation import validate_field
+from dockyard.validation import IDEMPOTENCY_KEY
 from payment.application import PaymentApplicationService
 from shop.money import Money
 from shop.payment.v1 import payment_pb2, payment_pb2_grpc
@@ -42,7 +42,7 @@ class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
     async def OpenAccount(
         self, request: payment_pb2.OpenAccountRequest, context: Context
     ) -> payment_pb2.OpenAccountResponse:
-        key = validate_field("idempotency_key", request.idempotency_key)
+        key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
         account = await self._application.open_account(key, request.account_id, request.name)
         return to_message(payment_pb2.OpenAccountResponse, account=account)
 

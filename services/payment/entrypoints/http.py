@@ -7,23 +7,25 @@ from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
 from dockyard.http.app import idempotency_key
-from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.http.page_tokens import PAGE_SIZE_MAX
 from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from dockyard.validation import TRANSACTION_ID
 from payment.application import PaymentApplicationService
 from payment.domain import CHARGE, PaymentStatus
+from shop.fields import CURRENCY, ID, TEXT
 from shop.money import Money
 
 REFUND = "refund"
 
 AccountId = Annotated[
     str,
-    field_constraints("account_id"),
+    ID,
     Field(description="The customer's account. Orders use their `customer_id`.", examples=["ada"]),
 ]
 PaymentId = Annotated[
     str,
-    field_constraints("payment_id"),
+    ID,
     Field(
         description="Replace the example with the `payment_id` of a payment.",
         examples=["pay_01a2b07e47337e338063262182e07f9c"],
@@ -31,7 +33,7 @@ PaymentId = Annotated[
 ]
 TransactionId = Annotated[
     str,
-    field_constraints("transaction_id"),
+    TRANSACTION_ID,
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
@@ -44,9 +46,7 @@ class MoneyIn(RequestBody):
         description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
         examples=[4999],
     )
-    currency: Annotated[
-        str, field_constraints("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])
-    ]
+    currency: Annotated[str, CURRENCY, Field(description="ISO 4217 currency code.", examples=["EUR"])]
 
 
 class MoneyOut(ResponseBody):
@@ -56,7 +56,7 @@ class MoneyOut(ResponseBody):
 
 class AccountIn(RequestBody):
     account_id: AccountId
-    name: Annotated[str, field_constraints("name"), Field(description="The account holder.", examples=["Ada Lovelace"])]
+    name: Annotated[str, TEXT, Field(description="The account holder.", examples=["Ada Lovelace"])]
 
 
 class AccountOut(ResponseBody):
@@ -77,7 +77,7 @@ class PaymentIn(RequestBody):
     amount: MoneyIn = Field(description="The amount to charge.")
     card_token: Annotated[
         str,
-        field_constraints("card_token"),
+        ID,
         Field(
             description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
             examples=["tok_ok"],

@@ -14,13 +14,14 @@ from starlette.types import Receive, Scope, Send
 
 from dockyard.errors import InvalidRequestError, OverloadedError, UnavailableError
 from dockyard.http.app import IDEMPOTENCY_KEY_LENGTH_MAX, idempotency_key
-from dockyard.http.json_bodies import RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.json_bodies import RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.http.openapi import problem_response_spec
 from dockyard.http.page_tokens import decode_page_token, encode_page_token
 from dockyard.http.problem_details import problem_response
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock
 from dockyard.telemetry.logs import get_logger
+from dockyard.validation import IDEMPOTENCY_KEY
 from psp.domain import (
     DECLINES,
     UNKNOWN_CARD,
@@ -36,6 +37,7 @@ from psp.domain import (
     parse_card_kind,
 )
 from psp.ports import Queries
+from shop.fields import CURRENCY, ID
 
 AMOUNT_MAX = 10**15
 TEXT_LENGTH_MAX = 128
@@ -67,7 +69,7 @@ Amount = Annotated[
         examples=[4999],
     ),
 ]
-Currency = Annotated[str, field_constraints("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
+Currency = Annotated[str, CURRENCY, Field(description="ISO 4217 currency code.", examples=["EUR"])]
 ChargeId = Annotated[
     str,
     Path(
@@ -88,7 +90,7 @@ class ChargeIn(RequestBody):
     currency: Currency
     card_token: Annotated[
         str,
-        field_constraints("card_token"),
+        ID,
         Field(
             description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
             examples=["tok_ok"],
@@ -107,7 +109,7 @@ class VoidByKeyIn(RequestBody):
 
     key: Annotated[
         str,
-        field_constraints("idempotency_key"),
+        IDEMPOTENCY_KEY,
         Field(description="The Idempotency-Key of the authorisation to void.", examples=["example-authorisation"]),
     ]
     amount_minor: Amount

@@ -14,7 +14,7 @@ from dockyard.participant.grpc_command_execution import execute_batch
 from dockyard.participant.grpc_command_stream import CommandStreamHandler
 from dockyard.runtime.clock import Clock
 from dockyard.v1 import participant_pb2
-from dockyard.validation import validate_field
+from dockyard.validation import IDEMPOTENCY_KEY
 from shipping.application import ShippingApplicationService
 from shipping.domain import Address, CarrierZoneCapacity, ShipmentStatus
 from shipping.handlers import BOOK_SHIPMENT
@@ -119,7 +119,7 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
 
 
 def _validate_key(key: str) -> str:
-    return validate_field("idempotency_key", key)
+    return IDEMPOTENCY_KEY.check("idempotency_key", key)
 
 
 def _address_from_proto(message: kernel_pb2.Address) -> Address:

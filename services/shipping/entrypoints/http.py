@@ -7,9 +7,10 @@ from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
 from dockyard.http.app import idempotency_key
-from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.http.page_tokens import PAGE_SIZE_MAX
 from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from dockyard.validation import TRANSACTION_ID
 from shipping.application import ZONES_MAX, ShippingApplicationService
 from shipping.domain import (
     PARCELS_MAX,
@@ -21,19 +22,20 @@ from shipping.domain import (
 )
 from shipping.handlers import BOOK_SHIPMENT
 from shipping.ports import Shipment
+from shop.fields import ID, POSTCODE, TEXT, ZONE
 
 CANCEL_BOOKING = "cancel-booking"
 
 Zone = Annotated[
     str,
-    field_constraints("zone"),
+    ZONE,
     Field(
         description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.", examples=["DE"]
     ),
 ]
 ShipmentId = Annotated[
     str,
-    field_constraints("shipment_id"),
+    ID,
     Field(
         description="Replace the example with the `shipment_id` of a booking.",
         examples=["shp_01a2b07e47337e338063262182e07f9c"],
@@ -41,7 +43,7 @@ ShipmentId = Annotated[
 ]
 TransactionId = Annotated[
     str,
-    field_constraints("transaction_id"),
+    TRANSACTION_ID,
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
@@ -57,10 +59,10 @@ class ZoneCapacityIn(RequestBody):
 class CarrierIn(RequestBody):
     carrier_id: Annotated[
         str,
-        field_constraints("carrier_id"),
+        ID,
         Field(description="A unique id of your choice.", examples=["puffin-parcels"]),
     ]
-    name: Annotated[str, field_constraints("name"), Field(description="The display name.", examples=["Puffin Parcels"])]
+    name: Annotated[str, TEXT, Field(description="The display name.", examples=["Puffin Parcels"])]
     zones: list[ZoneCapacityIn] = Field(
         min_length=1, max_length=ZONES_MAX, description="The countries that the carrier serves."
     )
@@ -83,12 +85,10 @@ class CarrierPageOut(ResponseBody):
 
 
 class AddressIn(RequestBody):
-    name: Annotated[str, field_constraints("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
-    street: Annotated[
-        str, field_constraints("street"), Field(description="Street and house number.", examples=["Quay 1"])
-    ]
-    city: Annotated[str, field_constraints("city"), Field(description="City or town.", examples=["Hamburg"])]
-    postcode: Annotated[str, field_constraints("postcode"), Field(description="Postal code.", examples=["20457"])]
+    name: Annotated[str, TEXT, Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[str, TEXT, Field(description="Street and house number.", examples=["Quay 1"])]
+    city: Annotated[str, TEXT, Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, POSTCODE, Field(description="Postal code.", examples=["20457"])]
     zone: Zone
 
 

@@ -1,6 +1,7 @@
 """Tests that the alerts, dashboards and scrape targets match the code, without running Prometheus."""
 
 import re
+from importlib import import_module
 
 from dockyard.telemetry import metrics
 from dockyard.topology import SERVICES
@@ -11,6 +12,7 @@ METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")
 
 
 def test_alerts_and_dashboards_reference_existing_metrics() -> None:
+    import_module("order.main")  # Defines the order metrics.
     families = [family for family in metrics.REGISTRY.collect() if family.name.startswith("dockyard")]
     suffixes = {"counter": ("_total",), "gauge": ("",), "histogram": ("_bucket", "_count", "_sum")}
     known = {family.name + suffix for family in families for suffix in suffixes[family.type]}

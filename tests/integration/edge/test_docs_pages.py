@@ -8,6 +8,8 @@ import pytest
 import pytest_asyncio
 from fastapi import APIRouter, FastAPI
 
+from dockyard.errors import RejectedError
+from dockyard.http import document_error
 from dockyard.http.app import create_app
 from dockyard.http.docs_pages import prefers_json
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE
@@ -87,7 +89,20 @@ async def test_every_problem_type_has_a_page(client: httpx.AsyncClient) -> None:
             assert f"<dt>{response['status']}: " in page.text and response["next_step"]
 
 
-async def test_unknown_problem_code_returns_404(client: httpx.AsyncClient) -> None:
+async def test_application_code_has_a_page_before_and_after_it_is_documented(client: httpx.AsyncClient) -> None:
+    before = (await client.get("/problems/no-berth", headers=ACCEPT_JSON)).json()
+    document_error("no-berth", "All berths are taken.", RejectedError)
+    after = (await client.get("/problems/no-berth", headers=ACCEPT_JSON)).json()
+    del PROBLEM_TYPES["no-berth"]
+
+    assert "no description" in before["meaning"]
+    assert (after["meaning"], [response["status"] for response in after["responses"]]) == (
+        "All berths are taken.",
+        [409],
+    )
+
+
+async def test_malformed_problem_code_returns_404(client: httpx.AsyncClient) -> None:
     response = await client.get("/problems/<script>", headers=ACCEPT_HTML)
     assert (response.status_code, response.headers["content-type"]) == (404, PROBLEM_MEDIA_TYPE)
 

@@ -17,7 +17,7 @@ from dockyard.errors import (
 )
 from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
-from dockyard.validation import FIELD_CONSTRAINTS
+from shop.fields import ID
 from shop.inventory.v1 import inventory_pb2
 from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
@@ -199,7 +199,7 @@ async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inve
     for sku in (5, "a b"):
         response = await post(inventory, "/v1/deductions", {"lines": [{"sku": sku, "quantity": 1}]}, key="k")
         details += [error["detail"] for error in response.json()["errors"]]
-    assert details == ["Input should be a valid string", FIELD_CONSTRAINTS["sku"].requirement]
+    assert details == ["Input should be a valid string", ID.requirement]
 
 
 NUL_PAGE_TOKEN_PATH = "/v1/products?page_token=AA"

@@ -9,8 +9,8 @@ from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX
 from dockyard.grpc.validation import REPEATED_MESSAGES_MAX, REPEATED_STRINGS_MAX, validate_message
 from dockyard.saga.remote_participant import COMMANDS_PER_CALL_MAX
 from dockyard.v1 import participant_pb2
-from dockyard.validation import FIELD_CONSTRAINTS
 from order.domain import LINES_MAX
+from shop.fields import ID
 from shop.inventory.v1 import inventory_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2
@@ -43,7 +43,7 @@ def test_the_largest_batch_of_commands_fits_into_a_message() -> None:
     context = participant_pb2.CommandContext(
         transaction_id="o" * 64, step="reserve", baggage="b" * 8192, tracestate="t" * 512
     )
-    lines = [kernel_pb2.Line(sku="s" * FIELD_CONSTRAINTS["sku"].max_length, quantity=10_000)] * LINES_MAX
+    lines = [kernel_pb2.Line(sku="s" * ID.max_length, quantity=10_000)] * LINES_MAX
     command = inventory_pb2.Command(context=context, deduct_stock=inventory_pb2.DeductStock(lines=lines))
     batch = inventory_pb2.ExecuteRequest(commands=[command] * COMMANDS_PER_CALL_MAX)
     assert BATCH_REQUEST_BYTES_MAX / 2 < batch.ByteSize() < BATCH_REQUEST_BYTES_MAX

@@ -19,7 +19,7 @@ from psp.domain import DECLINES, ChargeStatus
 from tests.architecture.source_files import callee_name, modules
 from tests.unit.edge.error_hierarchy_helpers import walk_subclasses
 
-TABLE_PATH = "libs/dockyard/http/problem_types.py"
+TABLE_PATHS = ("libs/dockyard/http/problem_types.py", "services/shop/problems.py")
 # These modules return error codes without raising a DockyardError.
 EDGE_MODULE_PATHS = (
     "libs/dockyard/http/problem_details.py",
@@ -65,8 +65,8 @@ def string_literals(source: ast.Module) -> Iterator[str]:
 
 def all_raised_codes() -> Iterator[tuple[str, str]]:
     for path, source in modules("libs", "services"):
-        if "/migrations/" not in path and "/alembic_env/" not in path:
-            module = import_module(path.removesuffix(".py").replace("/", "."))
+        if "code=" in ast.unparse(source) and not path.startswith(("libs/dockyard_cli/", "services/shop/")):
+            module = import_module(path.partition("/")[2].removesuffix(".py").replace("/", "."))
             yield from raised_codes(module, source)
 
 
@@ -113,7 +113,10 @@ def test_code_without_a_problem_type_is_detected() -> None:
 
 def test_no_problem_type_is_unused() -> None:
     literals = {
-        text for path, source in modules("libs", "services") if path != TABLE_PATH for text in string_literals(source)
+        text
+        for path, source in modules("libs", "services")
+        if path not in TABLE_PATHS
+        for text in string_literals(source)
     }
     assert set(PROBLEM_TYPES) - literals - {code for expansions in TEMPLATES.values() for code in expansions} == set()
 

@@ -1,42 +1,28 @@
-"""Tests that every request field has a constraint, and that plain validation and pydantic agree on it."""
+"""Tests of string constraints: plain validation, Pydantic and protobuf validation agree on them."""
 
-from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Annotated
 
 import pytest
-from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+from google.rpc.error_details_pb2 import ErrorInfo, Help, LocalizedMessage, RequestInfo
 from pydantic import TypeAdapter, ValidationError
 
+from dockyard import validation
 from dockyard.errors import InvalidRequestError
-from dockyard.http.json_bodies import field_constraints, optional_field_constraints
-from dockyard.v1 import coordination_pb2, messages_pb2
+from dockyard.grpc.validation import validate_message
 from dockyard.validation import (
-    FIELD_CONSTRAINTS,
     VERSION_MAX,
-    validate_field,
+    StringConstraint,
+    constrain_fields,
+    free_text,
+    identifier,
     validate_timestamp,
     validate_version,
-)
-from shop.inventory.v1 import inventory_pb2
-from shop.order.v1 import admin_pb2, order_pb2, projections_pb2
-from shop.payment.v1 import payment_pb2
-from shop.shipping.v1 import shipping_pb2
-
-CONTRACTS = (
-    coordination_pb2,
-    inventory_pb2,
-    messages_pb2,
-    admin_pb2,
-    order_pb2,
-    payment_pb2,
-    shipping_pb2,
-    projections_pb2,
 )
 
 # Strings that no field accepts.
 INVALID_STRINGS = ("", "\0", "a\0b", "a\nb", "\x1b[31m", "\x7f", "\x85", "x" * 8193, " ", "\u00a0")
-PERSIAN = "\u0645\u06cc\u200c\u062e\u0648\u0627\u0647\u0645"
 # Strings that every free-text field accepts.
 FREE_TEXT_SAMPLES = (
     "Ada Lovelace, née Byron",
@@ -48,50 +34,58 @@ FREE_TEXT_SAMPLES = (
 )
 
 
-def string_fields(message: Descriptor, seen: frozenset[str] = frozenset()) -> Iterator[str]:
-    for field in message.fields:
-        if field.type == FieldDescriptor.TYPE_STRING:
-            yield field.name
-        elif field.message_type is not None and field.message_type.full_name not in seen:
-            yield from string_fields(field.message_type, seen | {message.full_name})
-
-
-def test_every_grpc_request_string_field_has_a_constraint() -> None:
-    request_fields = {
-        name
-        for contract in CONTRACTS
-        for service in contract.DESCRIPTOR.services_by_name.values()
-        for method in service.methods
-        for name in string_fields(method.input_type)
-    }
-    assert request_fields <= FIELD_CONSTRAINTS.keys()
-
-
-@pytest.mark.parametrize("field", FIELD_CONSTRAINTS)
-def test_empty_oversized_and_control_character_strings_are_rejected(field: str) -> None:
-    adapter = TypeAdapter[str](Annotated[str, field_constraints(field)])
+@pytest.mark.parametrize(
+    "constraint", [free_text(200), identifier(64), validation.TRANSACTION_ID, validation.PAGE_TOKEN]
+)
+def test_empty_oversized_and_control_character_strings_are_rejected(constraint: StringConstraint) -> None:
+    adapter = TypeAdapter[str](Annotated[str, constraint])
     for text in INVALID_STRINGS:
-        assert not FIELD_CONSTRAINTS[field].is_valid(text), repr(text)
-        with pytest.raises(ValidationError):
+        with pytest.raises(ValidationError) as from_pydantic:
             adapter.validate_python(text)
-        with pytest.raises(InvalidRequestError, match=f"{field} must be non-empty") as raised:
-            validate_field(field, text)
-        assert raised.value.fields == {field: FIELD_CONSTRAINTS[field].requirement}
+        with pytest.raises(InvalidRequestError, match="guest must be non-empty") as raised:
+            constraint.check("guest", text)
+        assert raised.value.fields == {"guest": from_pydantic.value.errors()[0]["msg"]}
+    assert adapter.json_schema()["maxLength"] == constraint.max_length
 
 
-@pytest.mark.parametrize("field", ["name", "street", "city", "reason", "operator", "justification", "evidence"])
-def test_free_text_fields_accept_any_script(field: str) -> None:
-    adapter = TypeAdapter[str](Annotated[str, field_constraints(field)])
+def test_free_text_accepts_any_script() -> None:
+    adapter = TypeAdapter[str](Annotated[str, free_text(200)])
     for text in FREE_TEXT_SAMPLES:
-        assert validate_field(field, text) == text == adapter.validate_python(text)
+        assert free_text(200).check("guest", text) == text == adapter.validate_python(text)
 
 
 def test_optional_field_accepts_empty_but_no_other_invalid_string() -> None:
-    adapter = TypeAdapter[str](Annotated[str, optional_field_constraints("customer_id")])
+    adapter = TypeAdapter[str](Annotated[str, identifier(64).optional])
     assert adapter.validate_python("") == ""
     for text in INVALID_STRINGS[1:]:
         with pytest.raises(ValidationError):
             adapter.validate_python(text)
+
+
+@pytest.mark.parametrize(
+    ("message", "path"),
+    [
+        (ErrorInfo(reason="a\0b"), "reason"),
+        (ErrorInfo(reason="x" * 4097), "reason"),
+        (ErrorInfo(metadata={"guest": "\x1b[31m"}), "metadata.0.value"),
+        (Help(links=[Help.Link(url="\0")]), "links.0.url"),
+    ],
+)
+def test_undeclared_protobuf_field_gets_the_default_constraint(message: Message, path: str) -> None:
+    validate_message(ErrorInfo(reason="two\nlines", metadata={"guest": ""}))
+    with pytest.raises(InvalidRequestError) as raised:
+        validate_message(message)
+    assert raised.value.fields.keys() == {path}
+
+
+def test_narrowest_scope_constrains_a_protobuf_field() -> None:
+    constrain_fields("google.rpc", locale=identifier(2), request_id=identifier(2))
+    constrain_fields("google.rpc.RequestInfo", request_id=identifier(4))
+
+    validate_message(RequestInfo(request_id="abcd"))
+    for message in (RequestInfo(request_id="abcde"), LocalizedMessage(locale="abc")):
+        with pytest.raises(InvalidRequestError):
+            validate_message(message)
 
 
 @pytest.mark.parametrize("version", [0, -1, VERSION_MAX + 1, 2**63])

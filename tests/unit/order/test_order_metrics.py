@@ -2,7 +2,7 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from dockyard.telemetry import metrics, names
+from dockyard.telemetry import metrics
 from order.adapters.order_metrics import record_order_metrics
 from order.domain import OrderCancelled, OrderConfirmed, OrderPlaced, evolve, place
 from order.ports import OrderStreamAppend
@@ -15,8 +15,8 @@ def test_order_is_counted_when_placed_and_timed_when_decided() -> None:
     def read_metrics() -> list[float]:
         ended = {**TCC_LABELS, "outcome": "confirmed"}
         samples = (
-            (f"{names.METRIC_ORDERS_PLACED}_total", TCC_LABELS),
-            (f"{names.METRIC_ORDER_DURATION_SECONDS}_sum", ended),
+            ("dockyard_orders_placed_total", TCC_LABELS),
+            ("dockyard_order_duration_seconds_sum", ended),
         )
         return [metrics.REGISTRY.get_sample_value(name, labels) or 0.0 for name, labels in samples]
 
@@ -32,7 +32,7 @@ def test_order_is_counted_when_placed_and_timed_when_decided() -> None:
 def test_cancelling_a_confirmed_order_records_no_latency() -> None:
     def observation_count() -> float:
         samples = (sample for family in metrics.REGISTRY.collect() for sample in family.samples)
-        return sum(sample.value for sample in samples if sample.name == f"{names.METRIC_ORDER_DURATION_SECONDS}_count")
+        return sum(sample.value for sample in samples if sample.name == "dockyard_order_duration_seconds_count")
 
     before, event = observation_count(), OrderCancelled("wrong colour", NOON + timedelta(days=1))
     record_order_metrics([OrderStreamAppend(confirmed_order(), 4, (event,))])

@@ -10,12 +10,12 @@ from dockyard.runtime.envelope_encryption import (
     generate_key_pair,
     is_encrypted,
 )
-from dockyard.validation import FIELD_CONSTRAINTS
+from shop.fields import CARD, ID
 from tests.fakes.manual_clock import ManualClock
 
 PRIVATE, PUBLIC = generate_key_pair()
 OTHER_PRIVATE, OTHER_PUBLIC = generate_key_pair()
-TOKEN = "t" * FIELD_CONSTRAINTS["card_token"].max_length
+TOKEN = "t" * ID.max_length
 
 
 def make_encryptor(public_key: str = PUBLIC) -> EnvelopeEncryptor:
@@ -25,7 +25,7 @@ def make_encryptor(public_key: str = PUBLIC) -> EnvelopeEncryptor:
 def test_encrypted_token_hides_the_plaintext_and_round_trips() -> None:
     ciphertext = make_encryptor().encrypt(TOKEN, "ord_1")
     assert TOKEN not in ciphertext and is_encrypted(ciphertext) and not is_encrypted(TOKEN)
-    assert FIELD_CONSTRAINTS["card"].is_valid(ciphertext) and not FIELD_CONSTRAINTS["card_token"].is_valid(ciphertext)
+    assert CARD.is_valid(ciphertext) and not ID.is_valid(ciphertext)
     assert EnvelopeDecryptor([PRIVATE]).decrypt(ciphertext, "ord_1") == TOKEN
 
 

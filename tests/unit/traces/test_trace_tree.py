@@ -5,10 +5,10 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from dockyard.telemetry import names
 from dockyard_cli.traces.spans import Span
 from dockyard_cli.traces.trace_tree import TraceTree, build_tree
 from dockyard_cli.traces.waterfall import BAR, SPAN_CELLS_MAX, WaterfallChart
+from shop import span_attributes
 
 TRACE = "a" * 32
 MS = 1_000_000
@@ -73,7 +73,7 @@ def test_huge_span_is_truncated() -> None:
 
 def test_control_characters_in_spans_are_escaped() -> None:
     evil = "\x1b]0;mine\x07\x1b[2J\r\n\u202e[red]"
-    attributes = {names.COORDINATION: evil}
+    attributes = {span_attributes.COORDINATION: evil}
     output = render(
         build_tree(
             TRACE,

@@ -5,7 +5,7 @@ from dockyard.participant.barrier import Operation
 from dockyard.participant.command_dispatcher import CommandDispatcher
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.commands import ParticipantCommand
-from dockyard.validation import validate_field
+from dockyard.validation import TRANSACTION_ID
 from loyalty.handlers import (
     AwardPoints,
     LoyaltyAction,
@@ -14,6 +14,7 @@ from loyalty.handlers import (
     build_completion_command,
 )
 from loyalty.ports import Queries
+from shop.fields import ID
 from shop.money import Money
 
 
@@ -38,7 +39,7 @@ class LoyaltyApplicationService:
         self, transaction_id: str, customer_id: str, amount: Money, options: CommandOptions
     ) -> LoyaltyResult:
         """Award loyalty points for a checkout: at once, as a hold or as a prepared transaction, per `options.mode`."""
-        action = AwardPoints(validate_field("customer_id", customer_id), amount, options.lease_ms or self._lease_ms)
+        action = AwardPoints(ID.check("customer_id", customer_id), amount, options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(build_award_command(transaction_id, action, options.mode), options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions) -> LoyaltyResult:
@@ -55,8 +56,8 @@ class LoyaltyApplicationService:
 
     async def get_balance(self, customer_id: str) -> int:
         """Return a customer's loyalty points, not counting those that are only held."""
-        return await self._queries.get_balance(validate_field("customer_id", customer_id))
+        return await self._queries.get_balance(ID.check("customer_id", customer_id))
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
         """Return the history of what the loyalty service did for one checkout, such as holding or awarding points."""
-        return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
+        return await self._queries.get_trail(TRANSACTION_ID.check("transaction_id", transaction_id))

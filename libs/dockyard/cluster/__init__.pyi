@@ -1,0 +1,1 @@
+from .membership import ClusterMembership as ClusterMembership

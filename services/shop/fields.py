@@ -1,0 +1,48 @@
+"""The constraints on the shop's string fields, for REST, gRPC and domain code."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from dockyard.validation import (
+    IDEMPOTENCY_KEY,
+    JUSTIFICATION,
+    KEYWORD,
+    OPERATOR,
+    PAGE_TOKEN,
+    TRANSACTION_ID,
+    StringConstraint,
+    constrain_fields,
+    free_text,
+    identifier,
+)
+
+ID = identifier(64)
+TEXT = free_text(200)
+POSTCODE = free_text(20)
+CURRENCY = StringConstraint(3, r"^[A-Z]{3}$", "an upper-case ISO 4217 code, such as EUR")
+ZONE = StringConstraint(2, r"^[A-Z]{2}$", "an upper-case ISO 3166-1 alpha-2 country code, such as DE")
+# Services pass card tokens to each other encrypted.
+CARD = StringConstraint(250, r"^[A-Za-z0-9._:~-]+$", "a plain or encrypted card token")
+ADDRESS_FIELDS = {"name": TEXT, "street": TEXT, "city": TEXT, "postcode": POSTCODE, "zone": ZONE}
+
+Sku = Annotated[str, ID, Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
+Currency = Annotated[str, CURRENCY, Field(description="ISO 4217 currency code.", examples=["EUR"])]
+
+constrain_fields(
+    "shop",
+    **ADDRESS_FIELDS,
+    **dict.fromkeys(("customer_id", "account_id", "carrier_id", "order_id", "payment_id", "shipment_id"), ID),
+    **dict.fromkeys(("sku", "skus", "card_token"), ID),
+    **dict.fromkeys(("coordination", "state", "step"), KEYWORD),
+    card=CARD,
+    currency=CURRENCY,
+    reason=TEXT,
+    after=identifier(40),
+    idempotency_key=IDEMPOTENCY_KEY,
+    transaction_id=TRANSACTION_ID,
+    page_token=PAGE_TOKEN,
+    operator=OPERATOR,
+    justification=JUSTIFICATION,
+    evidence=JUSTIFICATION,
+)

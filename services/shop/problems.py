@@ -1,0 +1,63 @@
+"""The error codes of the shop's services. Each service explains all of them at `/problems`."""
+
+from dockyard.errors import ConflictError, InDoubtError, InvalidRequestError, RejectedError, UnavailableError
+from dockyard.http import ErrorHandlingAdvice, document_error
+
+USE_OTHER_CARD = ErrorHandlingAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
+FIX_CARD = ErrorHandlingAdvice(422, "Correct the card token, then send the request again.")
+
+# Orders
+document_error(
+    "abandoned",
+    "The order's checkout stopped without completing or being compensated. Contact an operator.",
+    ConflictError,
+)
+document_error("already-rejected", "The order was rejected, so there is nothing to cancel.", ConflictError)
+document_error("already-shipped", "The order has shipped and can no longer be cancelled.", ConflictError)
+document_error("cancel-requested", "The customer cancelled the order before it was confirmed.", RejectedError)
+document_error("checkout-timed-out", "The checkout did not finish in time and was aborted.", RejectedError)
+document_error("mixed-currencies", "The order's products are priced in more than one currency.", RejectedError)
+document_error("naive-not-allowed", "The naive coordination mode can lose money and is disabled.", InvalidRequestError)
+document_error("order-cancelled", "The order is cancelled.", ConflictError, RejectedError)
+document_error("order-confirmed", "The order is confirmed.", ConflictError, RejectedError)
+document_error("order-pending", "The order is still pending.", ConflictError, RejectedError)
+document_error("order-rejected", "The order is rejected.", ConflictError, RejectedError)
+document_error("order-shipped", "The order has shipped.", ConflictError, RejectedError)
+document_error("total-too-large", "The order's total exceeds the limit for one charge.", RejectedError)
+document_error("no-coordinator", "This action needs a coordinator, and the checkout has none.", ConflictError)
+document_error("not-a-checkout", "A cancellation cannot be compensated. Retry, skip or close it.", ConflictError)
+document_error("checkout-not-aborted", "The checkout has not been aborted. Compensate it first.", ConflictError)
+
+# Inventory and shipping
+document_error("already-dispatched", "The shipment was dispatched and can no longer be cancelled.", RejectedError)
+document_error("no-capacity", "No carrier has capacity for this zone within the booking window.", RejectedError)
+document_error("not-released", "The shipment cannot be dispatched until its order is confirmed.", ConflictError)
+document_error("out-of-stock", "The requested quantity is not in stock. `details` names the product.", RejectedError)
+document_error("products-contended", "A concurrent request is adding the same products.", UnavailableError)
+document_error("stock-overflow", "The product's total received quantity would exceed the maximum.", RejectedError)
+document_error("unknown-product", "The catalogue has no such product.", RejectedError)
+document_error("zone-not-served", "No carrier delivers to this zone.", RejectedError)
+
+# Payments
+document_error("card-declined", "The issuer declined the card.", USE_OTHER_CARD, RejectedError)
+document_error(
+    "card-decryption-failed",
+    "The card token could not be decrypted for this payment. Nothing was charged.",
+    RejectedError,
+)
+document_error("charge-authorised", "The charge is authorised but has not been captured or voided.", RejectedError)
+document_error("charge-captured", "The charge was captured. It can be refunded but not voided.", RejectedError)
+document_error("charge-voided", "The charge was voided and can no longer be authorised or captured.", RejectedError)
+document_error("insufficient-funds", "The card has insufficient funds.", USE_OTHER_CARD, RejectedError)
+document_error("not-a-charge", "The operation recorded under this key is not a charge.", RejectedError)
+document_error("provider-response-lost", "The payment provider's response did not arrive.", InDoubtError)
+document_error("provider-busy", "The payment provider is temporarily not accepting requests.", UnavailableError)
+document_error(
+    "provider-failed", "The payment provider failed without reporting the outcome of the request.", InDoubtError
+)
+document_error(
+    "provider-rejected", "The payment provider rejected the request for a reason other than the card.", RejectedError
+)
+document_error("provider-unreachable", "The payment provider cannot be reached.", UnavailableError)
+document_error("refund-too-large", "The refund exceeds the remaining amount of the charge.", RejectedError)
+document_error("unknown-card", "The payment provider does not recognise the card.", FIX_CARD, InvalidRequestError)

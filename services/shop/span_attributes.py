@@ -1,0 +1,5 @@
+"""The names of the span attributes that describe an order."""
+
+ORDER_ID = "dockyard.order.id"
+ORDER_STATUS = "dockyard.order.status"
+COORDINATION = "dockyard.coordination"

@@ -1,0 +1,70 @@
+"""Tests that rate limits and admission control work on a plain `Service`, from routes and from other code."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import httpx
+import pytest
+from fastapi import Depends
+
+from dockyard import Service, ServiceSettings
+from dockyard.db import migrate
+from dockyard.errors import RateLimitedError
+from dockyard.resilience import AdmissionController, admit, rate_limit
+from tests.conftest import DatabaseFactory
+
+
+@pytest.fixture
+async def settings(make_database: DatabaseFactory) -> ServiceSettings:
+    url = await make_database("trips")
+    await migrate(url)
+    return ServiceSettings(database_url=url, http_port=1, admin_http_port=2)
+
+
+@asynccontextmanager
+async def run(service: Service[ServiceSettings], settings: ServiceSettings) -> AsyncIterator[httpx.AsyncClient]:
+    transport = httpx.ASGITransport(service.app)
+    async with service.running(settings), httpx.AsyncClient(transport=transport, base_url="http://trips") as client:
+        yield client
+
+
+async def test_route_and_servicer_share_a_quota(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("trips")
+
+    @service.app.get("/trips", dependencies=[Depends(rate_limit(lambda: "2/24h", key=lambda: "ada"))])
+    async def list_trips() -> None: ...
+
+    async with run(service, settings) as client:
+        await service.check_rate_limit("2/24h", "ada")
+        assert [(await client.get("/trips")).status_code for _ in range(2)] == [200, 429]
+        with pytest.raises(RateLimitedError):
+            await service.check_rate_limit("2/24h", "ada")
+
+
+async def test_admit_holds_a_slot_until_the_request_ends(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("trips")
+
+    @service.app.get("/trips", dependencies=[Depends(admit)])
+    async def count_in_flight() -> int:
+        return len(service.admission.in_flight)
+
+    async with run(service, settings) as client:
+        assert [(await client.get("/trips")).json() for _ in range(2)] == [1, 1]
+
+
+@pytest.mark.parametrize("is_early", [False, True])
+async def test_declared_controller_sheds_requests(is_early: bool, settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("trips")
+    service.admission_control(
+        lambda context: AdmissionController("trips", capacity=1, latency_seconds_max=300, clock=context.clock),
+        reject_early=["POST /trips"] if is_early else [],
+    )
+
+    @service.app.post("/trips", dependencies=[] if is_early else [Depends(admit)])
+    async def create_trip() -> None: ...
+
+    async with run(service, settings) as client:
+        async with service.admission.slot():
+            rejected = await client.post("/trips")
+        assert (rejected.status_code, rejected.headers["Retry-After"]) == (429, "1")
+        assert (await client.post("/trips")).status_code == 200
