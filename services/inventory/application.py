@@ -53,7 +53,9 @@ class InventoryApplicationService:
         self, transaction_id: str, lines: Sequence[DeductionLine], options: CommandOptions = DEFAULT_OPTIONS
     ) -> InventoryCommandResult:
         """Deduct stock for all of a transaction's lines or none: at once, as a hold, or for two-phase commit."""
-        deduct_command = build_deduct_command(transaction_id, lines, options.mode, options.lease_ms or self._lease_ms)
+        deduct_command = build_deduct_command(
+            transaction_id, lines, options.mode, options.hold_timeout_ms or self._lease_ms
+        )
         return await self._dispatcher.execute(deduct_command, options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryCommandResult:

@@ -35,7 +35,6 @@ from order.adapters.audit_trail_readers import GrpcAuditTrailReader, GrpcPartici
 from order.adapters.backlog_queries import BACKLOG_QUERIES, CHECKOUT_BACKLOG, CHECKOUT_POLL_INTERVAL_SECONDS
 from order.adapters.catalogue import ReadThroughCatalogueLoader
 from order.adapters.order_projection import PROJECTION_NAME, apply_events
-from order.adapters.participant_contracts import CONTRACTS
 from order.adapters.product_availability import FallbackAvailabilityReader
 from order.adapters.retention import FinishedOrderLookup, build_purge_tasks
 from order.adapters.timeline_reader import PostgresTimelineReader
@@ -59,6 +58,7 @@ from order.wiring import (
     build_consumers,
     build_relay_listener,
 )
+from shop.actions import PARTICIPANTS
 from shop.order.v1 import (
     admin_pb2,
     admin_pb2_grpc,
@@ -115,7 +115,7 @@ async def build(
                     name, settings.addresses[name], certificates, safeguards.call_policy(name, core.clock)
                 )
             )
-            for name in CONTRACTS
+            for name in PARTICIPANTS
         }
         coordinators = CheckoutCoordinators.create(core, clients, settings)
         projector, clock = core.projector, core.clock

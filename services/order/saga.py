@@ -8,12 +8,18 @@ from collections.abc import Mapping
 
 import msgspec
 
+from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.saga.definition import CommandFactory, RetryPolicy, Saga, SagaCommand, Step, StepKind
 from dockyard.saga.remote_action import RemoteAction
 from dockyard.saga.tcc import build_tcc_saga
 from dockyard.saga.two_phase_commit import build_two_phase_saga
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Order, OrderLine
+from shop import actions
+from shop.inventory.v1.inventory_pb2 import DeductStock
+from shop.kernel.v1 import kernel_pb2
 from shop.money import Money
+from shop.payment.v1.payment_pb2 import ChargeCard
+from shop.shipping.v1.shipping_pb2 import BookShipment
 
 # For steps that must succeed. A reachable participant may fail for more than a minute before the saga is parked.
 LONG_RETRY = RetryPolicy(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)
@@ -40,20 +46,6 @@ class CancellationSagaInput(msgspec.Struct, frozen=True):
     order_id: str
 
 
-class DeductStock(msgspec.Struct, frozen=True):
-    lines: tuple[OrderLine, ...]
-
-
-class ChargeCard(msgspec.Struct, frozen=True):
-    account_id: str
-    amount: Money
-    card: str
-
-
-class BookShipment(msgspec.Struct, frozen=True):
-    address: Address
-
-
 def to_checkout_input(order: Order) -> CheckoutSagaInput:
     """Build a checkout saga's input from an order that is being placed and so still has its card token."""
     return CheckoutSagaInput(
@@ -75,19 +67,22 @@ def _get_order_id(saga_input: CheckoutSagaInput | CancellationSagaInput) -> str:
     return saga_input.order_id
 
 
-DEDUCT_STOCK = RemoteAction(
-    "deduct-stock", "stock", "inventory", lambda checkout: DeductStock(checkout.lines), _get_order_id
-)
-CHARGE = RemoteAction(
-    "charge",
-    "payment",
-    "payment",
-    lambda checkout: ChargeCard(checkout.customer_id, checkout.amount, checkout.card),
-    _get_order_id,
-)
-BOOK_SHIPMENT = RemoteAction(
-    "book-shipment", "shipment", "shipping", lambda checkout: BookShipment(checkout.ship_to), _get_order_id
-)
+def _deduction_request(checkout: CheckoutSagaInput) -> DeductStock:
+    return DeductStock(lines=[kernel_pb2.Line(sku=line.sku, quantity=line.quantity) for line in checkout.lines])
+
+
+def _charge_request(checkout: CheckoutSagaInput) -> ChargeCard:
+    amount = kernel_pb2.Money(minor_units=checkout.amount.minor_units, currency=checkout.amount.currency)
+    return ChargeCard(account_id=checkout.customer_id, amount=amount, card=checkout.card)
+
+
+def _booking_request(checkout: CheckoutSagaInput) -> BookShipment:
+    return BookShipment(address=to_message(kernel_pb2.Address, checkout.ship_to), parcels=1)
+
+
+DEDUCT_STOCK = RemoteAction(actions.DEDUCT_STOCK, _deduction_request, _get_order_id)
+CHARGE = RemoteAction(actions.CHARGE, _charge_request, _get_order_id)
+BOOK_SHIPMENT = RemoteAction(actions.BOOK_SHIPMENT, _booking_request, _get_order_id)
 # Execution order. Shipping comes last so that its most contended rows, the carriers' daily capacity, are held for the
 # shortest time.
 REMOTE_ACTIONS = (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT)

@@ -29,7 +29,6 @@ from order.adapters import order_projection
 from order.adapters.backlog_queries import LAG_SECONDS_MAX
 from order.adapters.order_metrics import record_order_metrics
 from order.adapters.order_subscriptions import CrossReplicaOrderNotifier, OrderSubscriptionRegistry
-from order.adapters.participant_contracts import CONTRACTS
 from order.adapters.queries import PostgresOrderQueries
 from order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
 from order.config import OrderSettings
@@ -144,8 +143,8 @@ class CheckoutCoordinators:
     ) -> "CheckoutCoordinators":
         clock = core.clock
         remote_participants = [
-            create_remote_participant(client, CONTRACTS[name], clock, settings.participant_batches_in_flight_max)
-            for name, client in clients.items()
+            create_remote_participant(client, "order", clock, settings.participant_batches_in_flight_max)
+            for client in clients.values()
         ]
         local_participant = LocalOrderParticipant(core.command_batcher, clock)
         participants: dict[str, SagaParticipant] = {

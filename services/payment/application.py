@@ -65,7 +65,7 @@ class PaymentApplicationService:
         status = PaymentStatus.CHARGING if options.mode is ExecutionMode.IMMEDIATE else PaymentStatus.AUTHORISING
         payment = new_payment(transaction_id, account_id, amount, card, self._clock.now(), step=step, status=status)
         return await self._dispatcher.execute(
-            build_charge_command(payment, options.mode, options.lease_ms or self._lease_ms), options
+            build_charge_command(payment, options.mode, options.hold_timeout_ms or self._lease_ms), options
         )
 
     async def confirm(

@@ -56,7 +56,7 @@ class ShippingApplicationService:
         self, transaction_id: str, address: Address, parcels: int, options: CommandOptions = DEFAULT_OPTIONS
     ) -> ShippingCommandResult:
         """Book a shipment for a transaction, such as an order: at once, as a hold, or for two-phase commit."""
-        action = BookShipment(address, parcels, self._clock.now(), options.lease_ms or self._lease_ms)
+        action = BookShipment(address, parcels, self._clock.now(), options.hold_timeout_ms or self._lease_ms)
         return await self._dispatcher.execute(build_booking_command(transaction_id, action, options.mode), options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingCommandResult:

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,7 @@ INVENTORY = "proto/shop/inventory/v1/inventory.proto"
 BREAKING_CHANGES = {
     "removed method": (r"  rpc ListProducts\(.*\n", "", 'RPC "ListProducts"'),
     "renamed service": (r"service InventoryService", "service StockService", 'service "InventoryService"'),
-    "renamed message": (r"\bDeductionConfirmed\b", "DeductionDone", 'message "DeductionConfirmed"'),
+    "renamed message": (r"\bRestocked\b", "Returned", 'message "Restocked"'),
     "renumbered field": (r"string sku = 1;", "string sku = 14;", 'field "1"'),
 }
 
@@ -47,13 +48,30 @@ def test_a_breaking_change_is_detected(change: str, contracts: Path) -> None:
 
 
 def test_generated_stubs_match_the_proto_files() -> None:
-    contracts = [path.relative_to(ROOT / "proto/dockyard") for path in (ROOT / "proto").rglob("*.proto")]
+    contracts = [path.relative_to(ROOT / "proto") for path in (ROOT / "proto").rglob("*.proto")]
     assert contracts
     suffixes = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py", "_pb2_grpc.pyi")
     expected = {contract.with_name(contract.stem + suffix) for contract in contracts for suffix in suffixes}
-    stubs = ROOT / "dockyard_contracts"
-    found = {path.relative_to(stubs) for path in stubs.rglob("*_pb2*") if "__pycache__" not in path.parts}
+    found = {
+        path.relative_to(root)
+        for root in (ROOT / "libs", ROOT / "services")
+        for path in root.rglob("*_pb2*")
+        if "__pycache__" not in path.parts
+    }
     assert found == expected, "run make proto"
+
+
+def test_the_output_of_plain_protoc_is_importable_without_the_repository(tmp_path: Path) -> None:
+    contracts = sorted(path.relative_to(ROOT / "proto") for path in (ROOT / "proto").rglob("*.proto"))
+    outputs = [f"--python_out={tmp_path}", f"--grpc_python_out={tmp_path}"]
+    protoc = [sys.executable, "-m", "grpc_tools.protoc", "-I.", *outputs, *map(str, contracts)]
+    subprocess.run(protoc, cwd=ROOT / "proto", check=True)
+
+    modules = [".".join(contract.with_suffix("").parts) + "_pb2_grpc" for contract in contracts]
+    # -S skips the .pth files that put the repository on the path.
+    environment = {"PYTHONPATH": sysconfig.get_path("purelib")}
+    imports = [sys.executable, "-S", "-c", f"import {', '.join(modules)}"]
+    subprocess.run(imports, cwd=tmp_path, env=environment, check=True)
 
 
 def test_a_third_party_package_named_proto_does_not_conflict(tmp_path: Path) -> None:
@@ -63,7 +81,9 @@ def test_a_third_party_package_named_proto_does_not_conflict(tmp_path: Path) -> 
     """
     (tmp_path / "proto").mkdir()
     (tmp_path / "proto/__init__.py").write_text("raise ImportError('this is not Dockyard')")
-    mains = [".".join(main.relative_to(ROOT).with_suffix("").parts) for main in ROOT.glob("services/*/main.py")]
+    mains = [
+        ".".join(main.relative_to(ROOT / "services").with_suffix("").parts) for main in ROOT.glob("services/*/main.py")
+    ]
     assert mains
     imports = f"import dockyard_cli.cli, {', '.join(mains)}"
     environment = {**os.environ, "PYTHONPATH": f"{tmp_path}{os.pathsep}{ROOT}"}

@@ -15,11 +15,11 @@ import grpc
 import httpx
 
 from dockyard.runtime.clock import SystemClock
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from dockyard_cli.local.platform import ServiceAddress
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
-from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 from tests.e2e.platform_client import REQUEST_TIMEOUT_SECONDS, SERVED_ADDRESS, fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -129,7 +129,7 @@ def _http_requests(addresses: Mapping[str, ServiceAddress], client: httpx.AsyncC
 
 def _grpc_requests(channels: Mapping[str, grpc.aio.Channel]) -> Mapping[str, SendRequest]:
     orders = order_pb2_grpc.OrderServiceStub(channels["order"])
-    payments = payment_pb2_grpc.PaymentServiceStub(channels["payment"])
+    payments = participant_pb2_grpc.ParticipantServiceStub(channels["payment"])
     products = inventory_pb2_grpc.InventoryServiceStub(channels["inventory"])
     carriers = shipping_pb2_grpc.ShippingServiceStub(channels["shipping"])
 
@@ -156,7 +156,7 @@ def _grpc_requests(channels: Mapping[str, grpc.aio.Channel]) -> Mapping[str, Sen
     return {
         "orders over gRPC": place_order,
         "order over gRPC": make_call(orders.ListOrders, order_pb2.ListOrdersRequest(customer_id="ada", page_size=1)),
-        "payment over gRPC": make_call(payments.GetTrail, payment_pb2.GetTrailRequest(transaction_id="none")),
+        "payment over gRPC": make_call(payments.GetTrail, participant_pb2.GetTrailRequest(transaction_id="none")),
         "inventory over gRPC": make_call(products.GetProduct, inventory_pb2.GetProductRequest(sku="lamp")),
         "shipping over gRPC": make_call(carriers.ListCarriers, shipping_pb2.ListCarriersRequest()),
     }

@@ -1,4 +1,4 @@
-"""The options that a coordinator sends with every participant command: mode, lease, deadline and locking."""
+"""The options that a coordinator sends with every participant command: mode, hold timeout, deadline and locking."""
 
 import math
 
@@ -13,16 +13,19 @@ class CommandOptions(msgspec.Struct, frozen=True):
 
     Attributes:
         mode: Determines if the action is applied at once, held or prepared.
-        lease_ms: How long the participant keeps a hold before it asks the coordinator for the outcome. 0 selects the
+        hold_timeout_ms: How long the participant keeps a hold before it asks the coordinator for the outcome. 0 selects
+        the
             participant's default.
         deadline: The command is not started after this time, because its caller no longer waits.
         wait_for_locks: If false, a command that needs a locked row fails with `LockTimeoutError` instead of waiting.
+        coordinator: The name of the service that decides the transaction. Empty if no coordinator sent the command.
     """
 
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
-    lease_ms: int = 0
+    hold_timeout_ms: int = 0
     deadline: Deadline | None = None
     wait_for_locks: bool = True
+    coordinator: str = ""
 
     @property
     def deadline_at(self) -> float:

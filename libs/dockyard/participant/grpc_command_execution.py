@@ -5,7 +5,6 @@ Each command in a batch has its own idempotency key, deadline, trace and outcome
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, TypeVar
 
 from opentelemetry.context import Context, get_current
 from opentelemetry.trace import SpanKind
@@ -15,7 +14,6 @@ from dockyard.errors import (
     InDoubtError,
     InvalidRequestError,
     LockTimeoutError,
-    RejectedError,
     UnavailableError,
     ceil_ms,
 )
@@ -34,8 +32,8 @@ from dockyard.v1 import participant_pb2
 COMMANDS_MAX = 500
 MONOTONIC = SystemClock().monotonic
 ID_LENGTH_MAX = 128
-# One day. A hold with a longer lease would in effect be abandoned.
-LEASE_MS_MAX = 24 * 3600 * 1000
+# One day. A hold with a longer timeout would in effect be abandoned.
+HOLD_TIMEOUT_MS_MAX = 24 * 3600 * 1000
 
 OPERATIONS_FROM_PROTO: Mapping[participant_pb2.Operation.ValueType, Operation] = {
     participant_pb2.OPERATION_DO: Operation.DO,
@@ -61,108 +59,105 @@ SPAN_VERBS = {
 
 log = get_logger(__name__)
 
-R = TypeVar("R")
-
-# Executes one protobuf command with its options, and returns its result or raises its error.
-CommandExecutor = Callable[[Any, CommandOptions], Awaitable[R]]
+# Executes one command with its options, and returns its encoded result or raises its error.
+CommandExecutor = Callable[[participant_pb2.Command, CommandOptions], Awaitable[bytes]]
 
 
-async def execute_batch(commands: Sequence[Any], execute: CommandExecutor[R], result_type: Callable[..., R]) -> list[R]:
+async def execute_batch(
+    commands: Sequence[participant_pb2.Command], execute: CommandExecutor
+) -> list[participant_pb2.Result]:
     """Execute a batch of gRPC commands concurrently, and return one result message for each, in order.
-
-    `result_type` is the participant's protobuf result message. It must have the fields `rejected` and `fault`.
 
     Raises:
         InvalidRequestError: If there are more than `COMMANDS_MAX` commands.
     """
     if len(commands) > COMMANDS_MAX:
         raise InvalidRequestError(f"a batch may contain at most {COMMANDS_MAX} commands, not {len(commands)}")
-    return await asyncio.gather(*(execute_command(command, execute, result_type) for command in commands))
+    return await asyncio.gather(*(execute_command(command, execute) for command in commands))
 
 
-async def execute_command(command: Any, execute: CommandExecutor[R], result_type: Callable[..., R]) -> R:
+async def execute_command(command: participant_pb2.Command, execute: CommandExecutor) -> participant_pb2.Result:
     """Execute one saga command received over gRPC, and return its protobuf result.
 
     An error is returned in the result, as a rejection (final) or a fault (retriable), and is not raised.
     """
     try:
-        return await _execute_traced(command, execute)
+        return participant_pb2.Result(result=await _execute_traced(command, execute))
     except Exception as error:  # noqa: BLE001  # One command's error must not fail the rest of its batch.
-        failure_message = error_to_proto(error)
-        return (
-            result_type(rejected=failure_message)
-            if isinstance(failure_message, participant_pb2.Rejection)
-            else result_type(fault=failure_message)
-        )
+        return _error_result(error)
 
 
-def parse_options(context: participant_pb2.CommandContext, now: float) -> CommandOptions:
-    """Read a saga command's mode, lease, deadline and lock option from its protobuf context.
+def parse_options(command: participant_pb2.Command, now: float) -> CommandOptions:
+    """Read a saga command's options from its protobuf message.
 
     `now` is the arrival time on this process's monotonic clock. Confirms and compensations get no deadline.
     """
-    has_deadline = context.operation == participant_pb2.OPERATION_DO and context.time_left_ms > 0
-    deadline = Deadline.after(context.time_left_ms / 1000, now) if has_deadline else None
-    return CommandOptions(MODES_FROM_PROTO[context.mode], context.lease_ms, deadline, context.wait_for_locks)
+    has_deadline = command.operation == participant_pb2.OPERATION_DO and command.time_left_ms > 0
+    deadline = Deadline.after(command.time_left_ms / 1000, now) if has_deadline else None
+    return CommandOptions(
+        MODES_FROM_PROTO[command.mode], command.hold_timeout_ms, deadline, command.wait_for_locks, command.coordinator
+    )
 
 
-async def _execute_traced(command: Any, execute: CommandExecutor[R]) -> R:
-    validate_message(command)
-    context = command.context
-    check_context(context)
-    options = parse_options(context, MONOTONIC())
-    set_request_context(_request_context(context, options))
-    verb = SPAN_VERBS.get((options.mode, OPERATIONS_FROM_PROTO[context.operation]), "")
-    attributes = {
+async def _execute_traced(command: participant_pb2.Command, execute: CommandExecutor) -> bytes:
+    command.step = command.step or command.action
+    validate_command(command)
+    options = parse_options(command, MONOTONIC())
+    set_request_context(_request_context(command, options))
+    verb = SPAN_VERBS.get((options.mode, OPERATIONS_FROM_PROTO[command.operation]), "")
+    attributes: dict[str, str | int] = {
         names.RPC_SYSTEM: "grpc",
-        names.TRANSACTION_ID: context.transaction_id,
-        names.ATTEMPT: context.attempt,
+        names.TRANSACTION_ID: command.transaction_id,
+        names.ATTEMPT: command.attempt,
     }
     with (
-        use_context(_trace_context(context)),
-        child_span(f"{verb} {context.step}".lstrip(), kind=SpanKind.SERVER, attributes=attributes),
+        use_context(_trace_context(command)),
+        child_span(f"{verb} {command.step}".lstrip(), kind=SpanKind.SERVER, attributes=attributes),
     ):
         return await execute(command, options)
 
 
-def _trace_context(context: participant_pb2.CommandContext) -> Context:
+def _trace_context(command: participant_pb2.Command) -> Context:
     """Return the trace context that a saga command carries, or that of the gRPC call if it carries none."""
-    if not context.traceparent:
+    if not command.traceparent:
         return get_current()
-    return restore_context(context.traceparent, context.tracestate, context.baggage)
+    return restore_context(command.traceparent, command.tracestate, command.baggage)
 
 
-def _request_context(context: participant_pb2.CommandContext, options: CommandOptions) -> RequestContext:
+def _request_context(command: participant_pb2.Command, options: CommandOptions) -> RequestContext:
     """Build the request context (priority, deadline and attempt number) under which one saga command runs.
 
     Confirms and compensations have critical priority and no deadline, because they must run however late they are.
     """
-    attempt = max(context.attempt, 1)
-    if context.operation != participant_pb2.OPERATION_DO:
+    attempt = max(command.attempt, 1)
+    if command.operation != participant_pb2.OPERATION_DO:
         return RequestContext(priority=Priority.CRITICAL, attempt=attempt)
     return RequestContext(options.deadline_at, attempt=attempt)
 
 
-def check_context(context: participant_pb2.CommandContext) -> None:
-    """Validate a command's transaction id, step, operation, execution mode, hold duration and remaining time.
+def validate_command(command: participant_pb2.Command) -> None:
+    """Validate a command's fields, except for the contents of its request.
 
     Raises:
         InvalidRequestError: If a field is missing or out of range.
     """
-    for name, value in (("transaction_id", context.transaction_id), ("step", context.step)):
+    validate_message(command)
+    for name, value in (("transaction_id", command.transaction_id), ("action", command.action)):
         if not 1 <= len(value) <= ID_LENGTH_MAX:
             raise InvalidRequestError(f"a command's {name} must have 1 to {ID_LENGTH_MAX} characters")
-    if context.operation not in OPERATIONS_FROM_PROTO:
+    if command.operation not in OPERATIONS_FROM_PROTO:
         raise InvalidRequestError("a command's operation must be do, undo or confirm")
-    if context.mode not in MODES_FROM_PROTO:
+    if command.request and command.operation != participant_pb2.OPERATION_DO:
+        raise InvalidRequestError("a confirm or undo command must have no request")
+    if command.mode not in MODES_FROM_PROTO:
         raise InvalidRequestError("a command's mode must be unspecified (immediate), reserve or prepare")
-    if not 0 <= context.lease_ms <= LEASE_MS_MAX:
-        raise InvalidRequestError(f"a command's lease_ms must be 0 to {LEASE_MS_MAX}")
-    if context.time_left_ms < 0:
+    if not 0 <= command.hold_timeout_ms <= HOLD_TIMEOUT_MS_MAX:
+        raise InvalidRequestError(f"a command's hold_timeout_ms must be 0 to {HOLD_TIMEOUT_MS_MAX}")
+    if command.time_left_ms < 0:
         raise InvalidRequestError("a command's time_left_ms must not be negative")
 
 
-def error_to_proto(error: Exception) -> participant_pb2.Rejection | participant_pb2.Fault:
+def _error_result(error: Exception) -> participant_pb2.Result:
     """Convert a command's exception to the protobuf rejection or fault that the coordinator receives.
 
     A rejection is final, and a fault can be retried. Only an unavailable fault guarantees that the attempt had no
@@ -170,30 +165,24 @@ def error_to_proto(error: Exception) -> participant_pb2.Rejection | participant_
     """
     match error:
         case UnavailableError():
-            return _to_fault(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
+            return _fault_result(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
         case InDoubtError():
-            return _to_fault(participant_pb2.FAULT_KIND_IN_DOUBT, error)
-        case RejectedError():
-            return _to_rejection(error)
+            return _fault_result(participant_pb2.FAULT_KIND_IN_DOUBT, error)
         case DockyardError():
-            # Invalid, mismatched or not found: the command had no effect, and a retry would fail too.
-            return _to_rejection(error)
+            # Rejected, invalid or not found: the command had no effect, and a retry would fail too.
+            rejection = participant_pb2.Rejection(code=error.code, message=error.message, details=dict(error.details))
+            return participant_pb2.Result(rejection=rejection)
         case _:
             log.error("participant command raised an unexpected error", exc_info=error)
-            return participant_pb2.Fault(
-                kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="internal", message="the participant failed; see its log"
-            )
+            return _error_result(InDoubtError("the participant failed; see its log", code="internal"))
 
 
-def _to_fault(kind: participant_pb2.FaultKind.ValueType, error: DockyardError) -> participant_pb2.Fault:
-    return participant_pb2.Fault(
+def _fault_result(kind: participant_pb2.FaultKind.ValueType, error: DockyardError) -> participant_pb2.Result:
+    fault = participant_pb2.Fault(
         kind=kind,
         code=error.code,
         message=error.message,
         retry_after_ms=ceil_ms(error.retry_after_seconds or 0),
         waits_for=error.row if isinstance(error, LockTimeoutError) else "",
     )
-
-
-def _to_rejection(error: DockyardError) -> participant_pb2.Rejection:
-    return participant_pb2.Rejection(code=error.code, message=error.message, details=dict(error.details))
+    return participant_pb2.Result(fault=fault)

@@ -8,66 +8,54 @@ import math
 from collections import deque
 from collections.abc import AsyncIterable, Awaitable, Callable, Collection
 from statistics import median
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from dockyard.errors import InvalidRequestError
 from dockyard.participant.grpc_command_execution import COMMANDS_MAX, CommandExecutor, execute_command
 from dockyard.runtime.clock import Clock
 from dockyard.telemetry import metrics
+from dockyard.v1 import participant_pb2
 
 # Commands of one stream whose result has not been written yet. At this limit the stream stops reading (backpressure).
 IN_FLIGHT_MAX = 8192
-# Bounds the size of a response: 100 commands with 100 order lines each take about 0.5 MB.
+# Bounds the size of a response: 128 results of 30 KB each still fit into a message.
 RESULTS_PER_MESSAGE_MAX = 128
 SEQUENCE_MAX = 2**62
+METHOD = "dockyard.v1.ParticipantService/Execute"
 # A command is reported as slow after this multiple of the median latency, but not before `SLOW_SECONDS_MIN`.
 SLOW_LATENCY_FACTOR = 2.0
 SLOW_SECONDS_MIN = 0.02
 LATENCY_WINDOW_SIZE = 50
 
-R = TypeVar("R")
 
-
-class CommandStreamHandler(Generic[R]):
+class CommandStreamHandler:
     """The server of a bidirectional gRPC command stream, which executes commands concurrently.
 
     Results can be out of order, and carry the sequence number of their command.
 
     Args:
         execute: Executes one command.
-        result_type: The participant's protobuf message for one result.
-        response_type: The protobuf message that carries several results.
         clock: The source of the response timestamps.
         slow_seconds_max: The time after which, at the latest, the client is notified that a command is still pending.
             Set it if commands can wait for an external system. By default there are no notifications.
     """
 
-    def __init__(
-        self,
-        execute: CommandExecutor[R],
-        result_type: Callable[..., R],
-        response_type: Any,
-        clock: Clock,
-        slow_seconds_max: float = math.inf,
-    ) -> None:
+    def __init__(self, execute: CommandExecutor, clock: Clock, slow_seconds_max: float = math.inf) -> None:
         self._execute = execute
-        self._result_type = result_type
-        self._response_type = response_type
         self._clock = clock
-        method = _find_method_name(response_type.DESCRIPTOR)
-        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(method)
-        self._calls_metric = metrics.GRPC_CALLS.labels(method, "OK")
+        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(METHOD)
+        self._calls_metric = metrics.GRPC_CALLS.labels(METHOD, "OK")
         self._slow_seconds_max = slow_seconds_max
         # The latencies of the most recent commands, in seconds.
         self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
 
-    async def serve(self, requests: AsyncIterable[Any], context: Any) -> None:
+    async def serve(self, requests: AsyncIterable[participant_pb2.ExecuteRequest], context: Any) -> None:
         """Execute the saga commands of one gRPC stream, until the client has closed it and every result is sent.
 
         Raises:
             InvalidRequestError: If a message has too many commands or an invalid sequence number.
         """
-        writer = _StreamResponseWriter(context.write, self._response_type, self._clock)
+        writer = _StreamResponseWriter(context.write, self._clock)
         async with asyncio.TaskGroup() as writer_group:
             writer_group.create_task(writer.write_all())
             async with asyncio.TaskGroup() as command_group:
@@ -84,15 +72,15 @@ class CommandStreamHandler(Generic[R]):
                     command_group.create_task(self._serve(request, writer))
             writer.close()
 
-    async def _serve(self, request: Any, writer: "_StreamResponseWriter") -> None:
+    async def _serve(self, request: participant_pb2.ExecuteRequest, writer: "_StreamResponseWriter") -> None:
         loop = asyncio.get_running_loop()
         started_at, pending = (
             loop.time(),
             set(range(request.first_sequence, request.first_sequence + len(request.commands))),
         )
 
-        async def run_command(sequence: int, command: Any) -> None:
-            result = await execute_command(command, self._execute, self._result_type)
+        async def run_command(sequence: int, command: participant_pb2.Command) -> None:
+            result = await execute_command(command, self._execute)
             pending.discard(sequence)
             self._latencies.append(loop.time() - started_at)
             writer.add(sequence, result)
@@ -116,13 +104,10 @@ class CommandStreamHandler(Generic[R]):
 class _StreamResponseWriter:
     """The buffer of a gRPC stream's unsent command results, which sends the ready ones in one response message."""
 
-    def __init__(
-        self, write: Callable[[Any], Awaitable[None]], response_type: Callable[..., Any], clock: Clock
-    ) -> None:
+    def __init__(self, write: Callable[[participant_pb2.ExecuteResponse], Awaitable[None]], clock: Clock) -> None:
         self._write = write
-        self._response_type = response_type
         self._clock = clock
-        self._results: list[Any] = []
+        self._results: list[participant_pb2.Result] = []
         self._sequences: list[int] = []
         self._slow: list[int] = []
         self._has_more = asyncio.Event()
@@ -137,7 +122,7 @@ class _StreamResponseWriter:
             await self._has_capacity.wait()
         self._in_flight += count
 
-    def add(self, sequence: int, result: Any) -> None:
+    def add(self, sequence: int, result: participant_pb2.Result) -> None:
         self._sequences.append(sequence)
         self._results.append(result)
         self._has_more.set()
@@ -166,20 +151,9 @@ class _StreamResponseWriter:
                 slow, self._slow = self._slow, []
                 now = self._clock.unix_ms()
                 await self._write(
-                    self._response_type(
+                    participant_pb2.ExecuteResponse(
                         results=results, sequences=sequences, pending_sequences=slow, responded_at_unix_ms=now
                     )
                 )
                 self._in_flight -= len(sequences)
                 self._has_capacity.set()
-
-
-def _find_method_name(descriptor: Any) -> str:
-    """Return the full name of the gRPC method whose response is the given message type."""
-    services = descriptor.file.services_by_name.values()
-    return next(
-        f"{service.full_name}/{method.name}"
-        for service in services
-        for method in service.methods
-        if method.output_type is descriptor
-    )

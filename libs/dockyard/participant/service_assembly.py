@@ -41,6 +41,7 @@ from dockyard.participant.prepare_manager import TwoPhasePrepareManager
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.participant.retention import barrier_purge, idempotency_key_purge
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.participant.servicer import PARTICIPANT_SERVICE
 from dockyard.participant.unit_of_work import (
     PostgresUnitOfWork,
     UnitOfWorkBuilder,
@@ -240,7 +241,7 @@ class ParticipantDefinition(Generic[S, P]):
         migrations: The directory of the database migrations.
         assemble: Builds the service's own components from the shared resources.
         router: Builds the HTTP routes from the application service.
-        servicer: Builds the gRPC servicer.
+        servicer: Builds the gRPC servicer. Its attribute `participant` is the service's `ParticipantServicer`.
         add_servicer: The generated function that adds the servicer to a gRPC server.
         grpc_service: The full name of the gRPC service.
         backlog: The queries for the `BacklogMonitor`.
@@ -327,12 +328,17 @@ class ParticipantDefinition(Generic[S, P]):
         dead_letters = DeadLetterAdmin(resources.database)
         readiness_checks, connections = [resources.database.ping], resources.settings.grpc_connection_options
         servicer = self.servicer(service, resources.clock)
+
+        def add_servicers(server: Any) -> None:
+            self.add_servicer(servicer, server)
+            servicer.participant.add_to(server)
+
         return ServiceComponents(
             app=create_app(self.name, self.description, self.router(service.application), readiness_checks),
             admin_app=create_admin_app(self.name, readiness_checks, [dead_letter_router(lambda: dead_letters)]),
             grpc=create_server(
-                [self.grpc_service],
-                partial(self.add_servicer, servicer),
+                [self.grpc_service, PARTICIPANT_SERVICE],
+                add_servicers,
                 connections,
                 request_bytes_max=BATCH_REQUEST_BYTES_MAX,
             ),

@@ -13,6 +13,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from dockyard.participant.action import Action
 from dockyard.participant.barrier import ExecutionMode, Operation
 
 ATTEMPTS_MAX = 1000
@@ -50,11 +51,12 @@ class SagaCommand(msgspec.Struct, frozen=True):
 
     Attributes:
         participant: The name of the participant that receives the command.
-        name: The participant's name for the action.
+        name: The name of this call, which is normally the name of the action.
         transaction_id: Together with `name` and `operation`, the key that makes the command idempotent.
         body: The arguments of the action. A confirm or a compensation needs none.
         operation: Do, confirm or undo.
         mode: Determines if the action is applied at once, held (TCC) or prepared (two-phase commit).
+        action: The contract that encodes the body and decodes the result. Required for a remote participant.
     """
 
     participant: str
@@ -63,6 +65,7 @@ class SagaCommand(msgspec.Struct, frozen=True):
     body: Any = None
     operation: Operation = Operation.DO
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    action: Action[Any, Any] | None = None
 
     def __str__(self) -> str:
         return f"{self.operation} {self.name}"

@@ -1,9 +1,10 @@
-"""Declaration of a remote service's action, such as a charge, for use in a saga, TCC or two-phase commit."""
+"""Declaration of a remote service's action for use in a saga, TCC or two-phase commit."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from dockyard.participant.action import Action
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.saga.definition import CommandFactory, SagaCommand
 
@@ -13,25 +14,41 @@ class RemoteAction:
     """An action of another service, from which saga steps build their do, confirm and undo commands.
 
     Attributes:
-        name: The participant's name for the action.
-        resource: The noun used in generated step names, such as `stock` in `hold-stock`.
-        participant: The name of the participant.
+        action: The contract of the action.
         build_body: Builds the action's arguments from the saga's input.
         get_transaction_id: Returns, from the saga's input, the id under which the action is applied at most once.
     """
 
-    name: str
-    resource: str
-    participant: str
+    action: Action[Any, Any]
     build_body: Callable[[Any], Any]
     get_transaction_id: Callable[[Any], str]
+
+    @property
+    def name(self) -> str:
+        """The name of the action."""
+        return self.action.name
+
+    @property
+    def resource(self) -> str:
+        """The noun in generated step names."""
+        return self.action.resource
+
+    @property
+    def participant(self) -> str:
+        """The name of the service that performs the action."""
+        return self.action.participant
 
     def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
         """Return a factory for the saga command that asks a service to apply, reserve or prepare its action."""
 
         def make_command(saga_input: Any, _: Mapping[str, Any]) -> SagaCommand:
             return SagaCommand(
-                self.participant, self.name, self.get_transaction_id(saga_input), self.build_body(saga_input), mode=mode
+                self.participant,
+                self.name,
+                self.get_transaction_id(saga_input),
+                self.build_body(saga_input),
+                mode=mode,
+                action=self.action,
             )
 
         return make_command
@@ -50,5 +67,10 @@ class RemoteAction:
 
     def _finalise(self, operation: Operation, mode: ExecutionMode) -> CommandFactory:
         return lambda saga_input, _: SagaCommand(
-            self.participant, self.name, self.get_transaction_id(saga_input), operation=operation, mode=mode
+            self.participant,
+            self.name,
+            self.get_transaction_id(saga_input),
+            operation=operation,
+            mode=mode,
+            action=self.action,
         )

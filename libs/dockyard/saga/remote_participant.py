@@ -4,14 +4,21 @@ Commands that arrive while a call is in flight form the next batch. See ADR 32.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Any
 
 import msgspec
 
-from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from dockyard.errors import (
+    DockyardError,
+    InDoubtError,
+    InvalidRequestError,
+    LockTimeoutError,
+    RejectedError,
+    UnavailableError,
+)
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
+from dockyard.participant.action import Action
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.participant.grpc_command_execution import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
 from dockyard.resilience.call_policy import CallPolicy
@@ -23,7 +30,7 @@ from dockyard.saga.definition import SagaCommand
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import save_context
-from dockyard.v1 import participant_pb2
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
 
 # The upper limit of a call's timeout, whatever the deadlines of its commands.
 CALL_TIMEOUT_SECONDS_MAX = 10.0
@@ -42,36 +49,19 @@ OPERATIONS_TO_PROTO = {operation: proto_value for proto_value, operation in OPER
 MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.items()}
 
 
-@dataclass(frozen=True, slots=True)
-class ParticipantGrpcTypes:
-    """The generated gRPC types of one participant, and the functions that fill its command messages.
-
-    Attributes:
-        stub: The stub class of the participant's service.
-        request: The request message of the unary batch call.
-        stream_request: The request message of the command stream.
-        command: The message of a single command.
-        trail: The request message for a transaction's audit trail.
-        field_builders: For each operation, a function from a command's body to the message's fields, except `context`.
-    """
-
-    stub: Callable[..., Any]
-    request: type
-    stream_request: type
-    command: type
-    trail: type
-    field_builders: Mapping[Operation, Callable[[Any], Mapping[str, Any]]]
-
-
-CommandOutcome = dict[str, str] | DockyardError
-"""The summary of a result that the saga log stores, or the command's error."""
-SendCommands = Callable[[Sequence[Any], float], Awaitable[Sequence[Any]]]
+# A command's encoded result, or its error.
+CommandOutcome = bytes | DockyardError
+# The result of a command that the participant reports as slow is a future.
+SendCommands = Callable[
+    [Sequence[participant_pb2.Command], float],
+    Awaitable[Sequence["participant_pb2.Result | asyncio.Future[participant_pb2.Result]"]],
+]
 
 
 class _PendingCommand(msgspec.Struct, frozen=True):
     """A saga command's protobuf message, queued or in flight to a participant, with the deadline of its caller."""
 
-    message: Any
+    message: participant_pb2.Command
     deadline: Deadline
 
 
@@ -88,7 +78,7 @@ class RemoteParticipant:
 
     Args:
         policy: The circuit breaker and the hedging policy for this participant.
-        contract: The participant's message types.
+        coordinator: The name of this service, which the participant asks about expired holds and prepares.
         call: Sends a batch of command messages with a timeout in seconds, and returns their results in order.
         clock: The source of time for deadlines.
         calls_in_flight_max: The maximum number of concurrent calls for actions, and separately for completions.
@@ -97,14 +87,14 @@ class RemoteParticipant:
     def __init__(
         self,
         policy: CallPolicy,
-        contract: ParticipantGrpcTypes,
+        coordinator: str,
         call: SendCommands,
         clock: Clock,
         calls_in_flight_max: int,
     ) -> None:
         self.name = name = policy.peer
         self._policy = policy
-        self._contract = contract
+        self._coordinator = coordinator
         self._call = call
         self._clock = clock
         self._action_batcher = self._create_batcher(f"call {name}", self._execute_with_breaker, calls_in_flight_max)
@@ -116,7 +106,7 @@ class RemoteParticipant:
         )
         # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
         # commit.
-        self._prepare_batcher: Batcher[_PendingCommand, dict[str, str]] = Batcher(
+        self._prepare_batcher: Batcher[_PendingCommand, bytes] = Batcher(
             f"call {name} to prepare",
             self._prepare,
             batch_size_max=1,
@@ -127,8 +117,8 @@ class RemoteParticipant:
         )
 
     def _create_batcher(
-        self, name: str, execute: BatchHandler[_PendingCommand, dict[str, str]], in_flight_max: int
-    ) -> Batcher[_PendingCommand, dict[str, str]]:
+        self, name: str, execute: BatchHandler[_PendingCommand, bytes], in_flight_max: int
+    ) -> Batcher[_PendingCommand, bytes]:
         return Batcher(
             name,
             execute,
@@ -146,33 +136,39 @@ class RemoteParticipant:
         for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
             await batcher.drain()
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> dict[str, str]:
-        """Send a saga command to the remote service in the next batch, and return the string fields of its result.
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+        """Send a saga command to the remote service in the next batch.
+
+        Returns:
+            The action's complete result as JSON built-in types, or None for a confirm or a compensation.
 
         Raises:
             RejectedError: If the participant rejects the command.
             UnavailableError: If the command had no effect and can be retried.
             InDoubtError: If the command may have taken effect.
         """
+        action, is_action = command.action, command.operation is Operation.DO
+        assert action is not None, f"the command {command} for a remote participant has no action"
         trace_context = save_context()
-        message = self._contract.command(
-            context=participant_pb2.CommandContext(
-                transaction_id=command.transaction_id,
-                step=command.name,
-                operation=OPERATIONS_TO_PROTO[command.operation],
-                attempt=context.attempt,
-                mode=MODES_TO_PROTO[command.mode],
-                traceparent=trace_context.get("traceparent", ""),
-                tracestate=trace_context.get("tracestate", ""),
-                baggage=trace_context.get("baggage", ""),
-            ),
-            **self._contract.field_builders[command.operation](command.body),
+        message = participant_pb2.Command(
+            transaction_id=command.transaction_id,
+            action=action.name,
+            step=command.name,
+            operation=OPERATIONS_TO_PROTO[command.operation],
+            mode=MODES_TO_PROTO[command.mode],
+            request=action.request_codec.encode(command.body) if is_action else b"",
+            coordinator=self._coordinator,
+            attempt=context.attempt,
+            traceparent=trace_context.get("traceparent", ""),
+            tracestate=trace_context.get("tracestate", ""),
+            baggage=trace_context.get("baggage", ""),
         )
-        return await self._select_batcher(command).submit(
+        result = await self._select_batcher(command).submit(
             _PendingCommand(message, context.deadline), deadline=context.deadline.at
         )
+        return _result_to_json(action, result) if is_action else None
 
-    def _select_batcher(self, command: SagaCommand) -> Batcher[_PendingCommand, dict[str, str]]:
+    def _select_batcher(self, command: SagaCommand) -> Batcher[_PendingCommand, bytes]:
         if command.mode is ExecutionMode.PREPARE:
             return self._prepare_batcher if command.operation is Operation.DO else self._decision_batcher
         return self._action_batcher if command.operation is Operation.DO else self._completion_batcher
@@ -206,7 +202,7 @@ class RemoteParticipant:
         The call bypasses the circuit breaker, because lock contention does not mean that the participant is failing.
         """
         for command in commands:
-            command.message.context.wait_for_locks = True
+            command.message.wait_for_locks = True
         return await self._execute(commands)
 
     async def _prepare(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
@@ -233,7 +229,7 @@ class RemoteParticipant:
         now = self._clock.monotonic()
         remaining_seconds = [command.deadline.remaining_seconds(now) for command in commands]
         for command, seconds in zip(commands, remaining_seconds, strict=True):
-            command.message.context.time_left_ms = max(round(seconds * deadline_fraction * 1000), 1)
+            command.message.time_left_ms = max(round(seconds * deadline_fraction * 1000), 1)
         results = await self._call(
             [command.message for command in commands], min(max(remaining_seconds), CALL_TIMEOUT_SECONDS_MAX)
         )
@@ -244,7 +240,7 @@ class RemoteParticipant:
 
 
 def _batch_key(command: _PendingCommand) -> Hashable:
-    return command.message.context.transaction_id, command.message.context.step
+    return command.message.transaction_id, command.message.step
 
 
 def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtError) -> Sequence[CommandOutcome]:
@@ -262,7 +258,7 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
     ]
 
 
-def _to_pending_result(result: "asyncio.Future[Any]") -> BatchResultPendingError:
+def _to_pending_result(result: "asyncio.Future[participant_pb2.Result]") -> BatchResultPendingError:
     """Wrap the future of a slow command in a `BatchResultPendingError` that delivers the parsed outcome later."""
     outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
 
@@ -283,28 +279,30 @@ def _map_pending_result(
     return BatchResultPendingError(outcome)
 
 
-def _parse_result(result: Any) -> CommandOutcome:
-    kind = result.WhichOneof("result")
-    match kind:
-        case "rejected":
-            rejection = result.rejected
+def _parse_result(result: participant_pb2.Result) -> CommandOutcome:
+    match result.WhichOneof("outcome"):
+        case "result":
+            return result.result
+        case "rejection":
+            rejection = result.rejection
             return RejectedError(rejection.message, code=rejection.code, details=dict(rejection.details))
         case "fault":
             return _parse_fault(result.fault)
-        case None:
-            return InDoubtError("the participant sent an empty result", code="empty-result")
         case _:
-            return _summarise_result(getattr(result, kind))
+            return InDoubtError("the participant sent an empty result", code="empty-result")
 
 
-def _summarise_result(result: Any) -> dict[str, str]:
-    """Return the non-empty string fields of a command's protobuf result, such as ids, to store in the saga log.
+def _result_to_json(action: Action[Any, Any], data: bytes) -> Any:
+    """Decode an action's result for the saga log.
 
-    An empty message gives `{"result": "empty"}`.
+    Raises:
+        InDoubtError: If the result does not match the contract. The action has taken effect, so this must not count as
+            a rejection, which the saga would not compensate.
     """
-    if not result.ByteSize():
-        return {"result": "empty"}
-    return {field.name: value for field, value in result.ListFields() if isinstance(value, str)}
+    try:
+        return action.result_codec.to_json(action.result_codec.decode(data))
+    except InvalidRequestError as error:
+        raise InDoubtError(f"the result of {action} does not match its contract", code="invalid-result") from error
 
 
 def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
@@ -315,28 +313,26 @@ def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
 
 
 def create_remote_participant(
-    peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock, calls_in_flight_max: int
+    peer: GrpcServiceClient, coordinator: str, clock: Clock, calls_in_flight_max: int
 ) -> RemoteParticipant:
     """Create the client through which sagas send commands to a remote service, in batches over gRPC streams."""
-    return RemoteParticipant(
-        peer.policy, contract, _CommandStreams(peer, contract, clock).send, clock, calls_in_flight_max
-    )
+    return RemoteParticipant(peer.policy, coordinator, _CommandStreams(peer, clock).send, clock, calls_in_flight_max)
 
 
 class _CommandStreams:
     """Two gRPC streams to one participant: one for actions, and one for confirms and compensations."""
 
-    def __init__(self, peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock) -> None:
-        stub = peer.stub(contract.stub)
+    def __init__(self, peer: GrpcServiceClient, clock: Clock) -> None:
+        stub = peer.stub(participant_pb2_grpc.ParticipantServiceStub)
         self._clock = clock
         self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
         self._action_stream, self._completion_stream = (
-            GrpcCommandMultiplexer(stub.Execute, contract.stream_request) for _ in range(2)
+            GrpcCommandMultiplexer(stub.Execute, participant_pb2.ExecuteRequest) for _ in range(2)
         )
 
-    async def send(self, commands: Sequence[Any], timeout_seconds: float) -> Sequence[Any]:
+    async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:
         sent_at_ms = self._clock.unix_ms()
-        is_action = commands[0].context.operation == participant_pb2.OPERATION_DO
+        is_action = commands[0].operation == participant_pb2.OPERATION_DO
         results, responded_at_ms = await (self._action_stream if is_action else self._completion_stream).execute(
             commands, timeout_seconds
         )

@@ -1,6 +1,6 @@
 """The gRPC API of the inventory service: the REST operations, plus command batches from checkout coordinators."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import grpc
@@ -8,16 +8,14 @@ import grpc
 from dockyard.errors import InvalidRequestError
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.page_tokens import resolve_page_size
-from dockyard.participant.audit_trail_responses import trail_to_proto
 from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.grpc_command_execution import execute_batch
-from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.participant.servicer import ParticipantServicer, decode_request
 from dockyard.runtime.clock import Clock
 from dockyard.v1 import participant_pb2
 from dockyard.validation import IDEMPOTENCY_KEY
 from inventory.application import InventoryApplicationService
 from inventory.domain import DeductionLine, new_product
-from inventory.handlers import DEDUCT_STOCK
+from shop.actions import DEDUCT_STOCK
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.money import Money
@@ -34,10 +32,7 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
 
     def __init__(self, application: InventoryApplicationService, clock: Clock) -> None:
         self._application = application
-        self._clock = clock
-        self._command_stream = CommandStreamHandler(
-            self._execute, inventory_pb2.Result, inventory_pb2.ExecuteResponse, clock
-        )
+        self.participant = ParticipantServicer(self._execute, application.get_trail, clock)
 
     async def CreateProducts(
         self, request: inventory_pb2.CreateProductsRequest, context: Context
@@ -85,43 +80,21 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
         result = await self._application.restock(request.transaction_id)
         return to_message(inventory_pb2.RestockResponse, restocked=result)
 
-    async def GetTrail(
-        self, request: inventory_pb2.GetTrailRequest, context: Context
-    ) -> inventory_pb2.GetTrailResponse:
-        return inventory_pb2.GetTrailResponse(
-            trail=trail_to_proto(await self._application.get_trail(request.transaction_id))
-        )
-
-    async def ExecuteBatch(
-        self, request: inventory_pb2.ExecuteBatchRequest, context: Context
-    ) -> inventory_pb2.ExecuteBatchResponse:
-        results = await execute_batch(request.commands, self._execute, inventory_pb2.Result)
-        return inventory_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
-
-    def Execute(self, requests: AsyncIterator[inventory_pb2.ExecuteRequest], context: Context) -> Any:
-        return self._command_stream.serve(requests, context)
-
-    async def _execute(self, command: inventory_pb2.Command, options: CommandOptions) -> inventory_pb2.Result:
-        key = command.context
-        if key.step != DEDUCT_STOCK:
-            raise InvalidRequestError(f"step must be {DEDUCT_STOCK} for every inventory command")
-        match command.WhichOneof("command"), key.operation:
-            case "deduct_stock", participant_pb2.OPERATION_DO:
-                lines = _lines_from_proto(command.deduct_stock.lines)
-                result = await self._application.deduct(key.transaction_id, lines, options)
-                return inventory_pb2.Result(
-                    stock_deducted=inventory_pb2.StockDeducted(lines=_lines_to_proto(result.lines))
+    async def _execute(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
+        if {command.action, command.step} != {DEDUCT_STOCK.name}:
+            raise InvalidRequestError(f"action and step must be {DEDUCT_STOCK.name}")
+        match command.operation:
+            case participant_pb2.OPERATION_DO:
+                request = decode_request(DEDUCT_STOCK, command.request)
+                result = await self._application.deduct(
+                    command.transaction_id, _lines_from_proto(request.lines), options
                 )
-            case "confirm", participant_pb2.OPERATION_CONFIRM:
-                result = await self._application.confirm(key.transaction_id, options)
-                return inventory_pb2.Result(
-                    confirmed=inventory_pb2.DeductionConfirmed(lines=_lines_to_proto(result.lines))
-                )
-            case "restock", participant_pb2.OPERATION_UNDO:
-                result = await self._application.restock(key.transaction_id, options)
-                return inventory_pb2.Result(restocked=inventory_pb2.Restocked(lines=_lines_to_proto(result.lines)))
+                return inventory_pb2.StockDeducted(lines=_lines_to_proto(result.lines)).SerializeToString()
+            case participant_pb2.OPERATION_CONFIRM:
+                await self._application.confirm(command.transaction_id, options)
             case _:
-                raise InvalidRequestError("command must be deduct_stock (do), confirm (confirm) or restock (undo)")
+                await self._application.restock(command.transaction_id, options)
+        return b""
 
 
 def _validate_key(key: str) -> str:

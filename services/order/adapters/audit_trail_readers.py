@@ -10,8 +10,7 @@ from datetime import UTC, datetime
 from dockyard.errors import DockyardError
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.clock import Clock
-from dockyard.v1 import participant_pb2
-from order.adapters.participant_contracts import CONTRACTS
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from order.admin_ports import ParticipantEffectsReport
 from order.read_ports import HoldInterval, ParticipantTimeline, TimelineEntry, TimelineEntryKind
 from order.timeline import purged_placeholder
@@ -29,7 +28,9 @@ class GrpcAuditTrailReader:
     def __init__(self, clients: Mapping[str, GrpcServiceClient], clock: Clock, timeout_seconds: float) -> None:
         self._clients = clients
         self._timeout_seconds = timeout_seconds
-        self._stubs = {name: client.stub(CONTRACTS[name].stub) for name, client in clients.items()}
+        self._stubs = {
+            name: client.stub(participant_pb2_grpc.ParticipantServiceStub) for name, client in clients.items()
+        }
         self._clock = clock
 
     async def fetch(self, order_id: str) -> Sequence[ParticipantTimeline]:
@@ -58,7 +59,7 @@ class GrpcAuditTrailReader:
         Raises:
             DockyardError: If the participant returns an error, is unavailable or times out.
         """
-        request = CONTRACTS[service].trail(transaction_id=order_id)
+        request = participant_pb2.GetTrailRequest(transaction_id=order_id)
         trail: participant_pb2.Trail = (
             await self._clients[service].read(self._stubs[service].GetTrail, request, timeout_seconds)
         ).trail

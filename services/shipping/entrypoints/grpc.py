@@ -1,6 +1,5 @@
 """The gRPC API of the shipping service: the REST operations, plus command batches from checkout coordinators."""
 
-from collections.abc import AsyncIterator
 from typing import Any
 
 import grpc
@@ -8,17 +7,15 @@ import grpc
 from dockyard.errors import InvalidRequestError
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.page_tokens import resolve_page_size
-from dockyard.participant.audit_trail_responses import trail_to_proto
 from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.grpc_command_execution import execute_batch
-from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.participant.servicer import ParticipantServicer, decode_request
 from dockyard.runtime.clock import Clock
 from dockyard.v1 import participant_pb2
 from dockyard.validation import IDEMPOTENCY_KEY
 from shipping.application import ShippingApplicationService
 from shipping.domain import Address, CarrierZoneCapacity, ShipmentStatus
-from shipping.handlers import BOOK_SHIPMENT
 from shipping.ports import Shipment
+from shop.actions import BOOK_SHIPMENT
 from shop.kernel.v1 import kernel_pb2
 from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 
@@ -30,10 +27,7 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
 
     def __init__(self, application: ShippingApplicationService, clock: Clock) -> None:
         self._application = application
-        self._clock = clock
-        self._command_stream = CommandStreamHandler(
-            self._execute, shipping_pb2.Result, shipping_pb2.ExecuteResponse, clock
-        )
+        self.participant = ParticipantServicer(self._execute, application.get_trail, clock)
 
     async def CreateCarrier(
         self, request: shipping_pb2.CreateCarrierRequest, context: Context
@@ -84,38 +78,20 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
         shipment = await self._application.dispatch(_validate_key(request.idempotency_key), request.shipment_id)
         return shipping_pb2.DispatchShipmentResponse(shipment=_shipment_to_proto(shipment))
 
-    async def GetTrail(self, request: shipping_pb2.GetTrailRequest, context: Context) -> shipping_pb2.GetTrailResponse:
-        return shipping_pb2.GetTrailResponse(
-            trail=trail_to_proto(await self._application.get_trail(request.transaction_id))
-        )
-
-    async def ExecuteBatch(
-        self, request: shipping_pb2.ExecuteBatchRequest, context: Context
-    ) -> shipping_pb2.ExecuteBatchResponse:
-        results = await execute_batch(request.commands, self._execute, shipping_pb2.Result)
-        return shipping_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
-
-    def Execute(self, requests: AsyncIterator[shipping_pb2.ExecuteRequest], context: Context) -> Any:
-        return self._command_stream.serve(requests, context)
-
-    async def _execute(self, command: shipping_pb2.Command, options: CommandOptions) -> shipping_pb2.Result:
-        key = command.context
-        if key.step != BOOK_SHIPMENT:
-            raise InvalidRequestError(f"step must be {BOOK_SHIPMENT} for every shipping command")
-        match command.WhichOneof("command"), key.operation:
-            case "book", participant_pb2.OPERATION_DO:
-                book = command.book
-                address, parcels = _address_from_proto(book.address), book.parcels or 1
-                result = await self._application.book(key.transaction_id, address, parcels, options)
-                return to_message(shipping_pb2.Result, booked=result)
-            case "confirm", participant_pb2.OPERATION_CONFIRM:
-                result = await self._application.confirm(key.transaction_id, options)
-                return to_message(shipping_pb2.Result, confirmed=result)
-            case "cancel", participant_pb2.OPERATION_UNDO:
-                result = await self._application.cancel(key.transaction_id, options)
-                return to_message(shipping_pb2.Result, cancelled=result)
+    async def _execute(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
+        if {command.action, command.step} != {BOOK_SHIPMENT.name}:
+            raise InvalidRequestError(f"action and step must be {BOOK_SHIPMENT.name}")
+        match command.operation:
+            case participant_pb2.OPERATION_DO:
+                request = decode_request(BOOK_SHIPMENT, command.request)
+                address, parcels = _address_from_proto(request.address), request.parcels or 1
+                result = await self._application.book(command.transaction_id, address, parcels, options)
+                return to_message(shipping_pb2.ShipmentBooked, result).SerializeToString()
+            case participant_pb2.OPERATION_CONFIRM:
+                await self._application.confirm(command.transaction_id, options)
             case _:
-                raise InvalidRequestError("command must be book (do), confirm (confirm) or cancel (undo)")
+                await self._application.cancel(command.transaction_id, options)
+        return b""
 
 
 def _validate_key(key: str) -> str:

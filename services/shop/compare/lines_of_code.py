@@ -91,7 +91,6 @@ SOURCES_BY_MODES: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = (
         (
             "libs/dockyard/saga/remote_action.py",
             "libs/dockyard/saga/remote_participant.py",
-            "services/order/adapters/participant_contracts.py",
             "services/order/saga.py::DEDUCT_STOCK CHARGE BOOK_SHIPMENT REMOTE_ACTIONS",
         ),
     ),

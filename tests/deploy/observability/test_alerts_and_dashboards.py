@@ -3,9 +3,9 @@
 import re
 from importlib import import_module
 
+from dockyard.participant import grpc_command_stream
 from dockyard.telemetry import metrics
 from dockyard.topology import SERVICES
-from order.adapters.participant_contracts import CONTRACTS
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
 
 METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")
@@ -25,11 +25,7 @@ def test_dashboard_shows_participant_command_latency() -> None:
     """Check that a latency dashboard covers the gRPC method on which each service receives checkout commands."""
     dashboards = " ".join(path.read_text() for path in (CONFIG_DIR / "dashboards").glob("*.json"))
     patterns = re.findall(r'dockyard_grpc_call_duration_seconds_bucket{method=~\\"([^"\\]+)', dashboards)
-    for contract in CONTRACTS.values():
-        request = contract.stream_request.DESCRIPTOR  # type: ignore[attr-defined]
-        (service,) = request.file.services_by_name.values()
-        (method,) = (item.name for item in service.methods if item.input_type is request)
-        assert any(re.fullmatch(pattern, f"{service.full_name}/{method}") for pattern in patterns), service.full_name
+    assert any(re.fullmatch(pattern, grpc_command_stream.METHOD) for pattern in patterns)
 
 
 def test_every_alert_has_a_runbook() -> None:

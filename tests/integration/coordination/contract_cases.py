@@ -17,10 +17,9 @@ from dockyard.errors import RequestInProgressError
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.remote_action import RemoteAction
-from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO, ParticipantGrpcTypes
+from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.polling import wait_until
-from order.adapters.participant_contracts import CONTRACTS
 from order.domain import Address, OrderLine
 from order.saga import REMOTE_ACTIONS, CheckoutSagaInput
 from shop.events.v1 import events_pb2
@@ -29,6 +28,7 @@ from shop.money import Money
 from tests import checkout_event_helpers
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import NAIVE, OUTCOME_TIMEOUT_SECONDS, CoordinationHarness, expect
+from tests.participant_commands import make_command, send_batch
 
 ContractCase = Callable[[CoordinationHarness, str], None]
 
@@ -165,7 +165,7 @@ def _resend_commands(
             if operation is not None
         ]
         for result in results:
-            expect(result.WhichOneof("result") != "fault", f"{service} returned a fault: {result}")
+            expect(not result.HasField("fault"), f"{service} returned a fault: {result}")
 
 
 def late_messages(harness: CoordinationHarness, coordination: str) -> None:
@@ -190,7 +190,7 @@ def undo_before_do(harness: CoordinationHarness, coordination: str) -> None:
             send_command(harness, coordination, effect, UNDO, order_id, SERVED_ADDRESS)
             late = send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
             expect(
-                late.WhichOneof("result") == "rejected",
+                late.HasField("rejection"),
                 f"{effect.participant} applied an action after its compensation: {late}",
             )
     records = harness.order_records(order_id)
@@ -370,23 +370,23 @@ def send_command(
     ship_to: Mapping[str, str],
 ) -> Any:
     """Send one saga command to its participant and return its result, retrying while it is in progress."""
-    service, contract = effect.participant, CONTRACTS[effect.participant]
-    context = participant_pb2.CommandContext(
-        transaction_id=order_id,
-        step=effect.name,
-        operation=OPERATIONS_TO_PROTO[operation],
-        mode=MODES_TO_PROTO[EXECUTION_MODES[coordination]],
-        attempt=1,
-        wait_for_locks=True,
-    )
+    service = effect.participant
     checkout = CheckoutSagaInput(
         order_id, "ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok"
     )
-    command = contract.command(context=context, **contract.field_builders[operation](effect.build_body(checkout)))
+    command = make_command(
+        effect.action,
+        effect.build_body(checkout),
+        order_id,
+        OPERATIONS_TO_PROTO[operation],
+        mode=MODES_TO_PROTO[EXECUTION_MODES[coordination]],
+        coordinator="order",
+        wait_for_locks=True,
+    )
     results: list[Any] = []
 
     def is_finished() -> bool:
-        results[:] = asyncio.run(_execute(harness.platform.services[service].grpc_address, contract, command))
+        results[:] = asyncio.run(_execute(harness.platform.services[service].grpc_address, command))
         return bool(results[0].fault.code != RequestInProgressError.default_code)
 
     message = f"{service} did not finish {operation} {effect.name}"
@@ -394,8 +394,6 @@ def send_command(
     return results[0]
 
 
-async def _execute(address: str, contract: ParticipantGrpcTypes, command: Any) -> Any:
+async def _execute(address: str, command: participant_pb2.Command) -> list[participant_pb2.Result]:
     async with grpc.aio.insecure_channel(address) as channel:
-        request = contract.request(commands=[command])
-        response = await contract.stub(channel).ExecuteBatch(request, timeout=OUTCOME_TIMEOUT_SECONDS)
-        return response.results
+        return await send_batch(channel, command)

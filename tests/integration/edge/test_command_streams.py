@@ -1,8 +1,9 @@
 """Tests of commands multiplexed over long-lived gRPC streams: slow commands, timeouts, shutdown and failover."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, cast
 
@@ -19,9 +20,11 @@ from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.grpc.server import create_server
 from dockyard.grpc.stream_limits import STREAMS_MAX, GrpcStreamLimiter
 from dockyard.participant import grpc_command_stream
+from dockyard.participant.action import Action
+from dockyard.participant.audit_trail import AuditTrail
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.grpc_command_execution import COMMANDS_MAX
-from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.clock import Clock, SystemClock
@@ -29,22 +32,26 @@ from dockyard.saga.definition import SagaCommand
 from dockyard.saga.remote_participant import RemoteParticipant, create_remote_participant
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry import metrics, names
-from dockyard.v1 import participant_pb2
-from order.adapters.participant_contracts import CONTRACTS
-from order.domain import OrderLine
-from order.saga import DeductStock
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from shop.drill.fault_proxy import FaultProxy
-from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
+from tests.participant_commands import make_command, send_batch, summarise
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
-SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 CLOCK = SystemClock()
 
 
-class FakeStreamingInventoryServicer:
-    """Fake inventory server that echoes each command's transaction id in its result.
+@dataclass(frozen=True)
+class Name:
+    text: str
+
+
+ECHO = Action("hotels", "echo", request=Name, result=Name)
+
+
+class EchoParticipant:
+    """A participant that returns each request as its result.
 
     A command whose transaction id starts with "slow" blocks until `release` is set.
     """
@@ -52,56 +59,45 @@ class FakeStreamingInventoryServicer:
     def __init__(self, slow_seconds_max: float = 0.02, clock: Clock = CLOCK) -> None:
         self.release = asyncio.Event()
         self.received: list[str] = []
-        self._stream = CommandStreamHandler(
-            self.execute, inventory_pb2.Result, inventory_pb2.ExecuteResponse, clock, slow_seconds_max
-        )
+        self.add_to = ParticipantServicer(self.execute, self.read_trail, clock, slow_seconds_max).add_to
 
-    async def execute(self, command: inventory_pb2.Command, options: CommandOptions) -> inventory_pb2.Result:
-        name = command.context.transaction_id
-        self.received.append(name)
-        if name.startswith("slow"):
+    async def execute(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
+        self.received.append(command.transaction_id)
+        if command.transaction_id.startswith("slow"):
             await self.release.wait()
-        lines = [{"sku": name, "quantity": 1}]
-        return inventory_pb2.Result(stock_deducted=inventory_pb2.StockDeducted(lines=lines))  # type: ignore[arg-type]
+        return command.request
 
-    def add_to(self, server: grpc.aio.Server) -> None:
-        execute: Any = grpc.stream_stream_rpc_method_handler(
-            self._stream.serve,
-            inventory_pb2.ExecuteRequest.FromString,
-            inventory_pb2.ExecuteResponse.SerializeToString,
-        )
-        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, {"Execute": execute})])
+    async def read_trail(self, transaction_id: str) -> AuditTrail:
+        return AuditTrail([], [])
 
 
 @pytest_asyncio.fixture
-async def inventory() -> FakeStreamingInventoryServicer:
-    return FakeStreamingInventoryServicer()
+async def hotels() -> EchoParticipant:
+    return EchoParticipant()
 
 
 @pytest_asyncio.fixture
-async def peer(inventory: FakeStreamingInventoryServicer) -> AsyncIterator[grpc.aio.Channel]:
-    async with serve_grpc(SERVICE, inventory.add_to) as (_, peer):
+async def peer(hotels: EchoParticipant) -> AsyncIterator[grpc.aio.Channel]:
+    async with serve_grpc(PARTICIPANT_SERVICE, hotels.add_to) as (_, peer):
         yield peer
 
 
 def make_multiplexer(peer: grpc.aio.Channel) -> GrpcCommandMultiplexer:
-    return GrpcCommandMultiplexer(inventory_pb2_grpc.InventoryServiceStub(peer).Execute, inventory_pb2.ExecuteRequest)
+    return GrpcCommandMultiplexer(
+        participant_pb2_grpc.ParticipantServiceStub(peer).Execute, participant_pb2.ExecuteRequest
+    )
 
 
 def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
-    return create_remote_participant(GrpcServiceClient("inventory", peer), CONTRACTS["inventory"], CLOCK, 1)
+    return create_remote_participant(GrpcServiceClient("hotels", peer), "trips", CLOCK, 1)
 
 
-def command(name: str) -> inventory_pb2.Command:
-    context = participant_pb2.CommandContext(
-        transaction_id=name, step="deduct-stock", operation=participant_pb2.OPERATION_DO
-    )
-    return inventory_pb2.Command(context=context, deduct_stock=inventory_pb2.DeductStock())
+def command(name: str) -> participant_pb2.Command:
+    return make_command(ECHO, Name(name), name)
 
 
-def result_name(result: Any) -> str:
-    name: str = result.stock_deducted.lines[0].sku
-    return name
+def result_name(result: participant_pb2.Result) -> str:
+    return ECHO.result_codec.decode(result.result).text
 
 
 async def send_commands(
@@ -111,8 +107,8 @@ async def send_commands(
     return [result if isinstance(result, asyncio.Future) else result_name(result) for result in results]
 
 
-async def execute(participant: RemoteParticipant, name: str) -> Mapping[str, str]:
-    saga_command = SagaCommand("inventory", "deduct-stock", name, DeductStock((OrderLine("lamp", 1),)))
+async def execute(participant: RemoteParticipant, name: str) -> object:
+    saga_command = SagaCommand("hotels", ECHO.name, name, Name(name), action=ECHO)
     deadline = Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic())
     return await participant.execute(saga_command, CommandContext(name, saga_command.name, "do", 1, deadline))
 
@@ -125,20 +121,26 @@ async def result_or_error(awaitable: Any) -> object:
 
 
 async def test_slow_command_gets_a_late_result_without_delaying_others(
-    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer
+    peer: grpc.aio.Channel, hotels: EchoParticipant
 ) -> None:
     multiplexer = make_multiplexer(peer)
     first, slow, third = await send_commands(multiplexer, "a", "slow", "c")
     assert (first, third) == ("a", "c")
     assert not slow.done()
     assert await send_commands(multiplexer, "d") == ["d"]
-    inventory.release.set()
+    hotels.release.set()
     assert result_name(await slow) == "slow"
 
 
-async def test_batch_returns_together_without_a_slow_threshold(inventory: FakeStreamingInventoryServicer) -> None:
-    blocking = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
-    async with serve_grpc(SERVICE, blocking.add_to) as (_, peer), asyncio.TaskGroup() as group:
+async def test_slow_command_is_in_doubt_in_a_unary_batch(peer: grpc.aio.Channel) -> None:
+    results = await send_batch(peer, command("a"), command("slow"))
+    assert list(map(summarise, results)) == ["ok", "fault request-in-progress"]
+    assert results[1].fault.kind == participant_pb2.FAULT_KIND_IN_DOUBT
+
+
+async def test_batch_returns_together_without_a_slow_threshold(hotels: EchoParticipant) -> None:
+    blocking = EchoParticipant(slow_seconds_max=float("inf"))
+    async with serve_grpc(PARTICIPANT_SERVICE, blocking.add_to) as (_, peer), asyncio.TaskGroup() as group:
         submitted = group.create_task(send_commands(make_multiplexer(peer), "a", "slow"))
         await until(lambda: _as_awaitable(len(blocking.received) == 2))
         blocking.release.set()
@@ -149,25 +151,23 @@ async def _as_awaitable(value: bool) -> bool:
     return value
 
 
-async def test_slow_command_does_not_block_its_participant(
-    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer
-) -> None:
+async def test_slow_command_does_not_block_its_participant(peer: grpc.aio.Channel, hotels: EchoParticipant) -> None:
     participant = make_participant(peer)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(execute(participant, "slow"))
-        await until(lambda: _as_awaitable(bool(inventory.received)))
+        await until(lambda: _as_awaitable(bool(hotels.received)))
         await execute(participant, "fast")
         assert not slow.done()
-        inventory.release.set()
+        hotels.release.set()
     await participant.drain()
 
 
 async def test_timeout_of_one_command_does_not_close_the_stream(
-    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer
+    peer: grpc.aio.Channel, hotels: EchoParticipant
 ) -> None:
     multiplexer = make_multiplexer(peer)
-    blocking = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
-    async with serve_grpc(SERVICE, blocking.add_to) as (_, other):
+    blocking = EchoParticipant(slow_seconds_max=float("inf"))
+    async with serve_grpc(PARTICIPANT_SERVICE, blocking.add_to) as (_, other):
         await other.channel_ready()
         multiplexer = make_multiplexer(other)
         with pytest.raises(InDoubtError) as raised:
@@ -185,8 +185,8 @@ async def test_timeout_of_one_command_does_not_close_the_stream(
 
 async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
-    blocking = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
-    async with serve_grpc(SERVICE, blocking.add_to) as (_, peer):
+    blocking = EchoParticipant(slow_seconds_max=float("inf"))
+    async with serve_grpc(PARTICIPANT_SERVICE, blocking.add_to) as (_, peer):
         await peer.channel_ready()
         multiplexer = make_multiplexer(peer)
         for number in range(STREAMS_MAX + 4):
@@ -196,8 +196,8 @@ async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: py
         assert await send_commands(multiplexer, "a") == ["a"]
 
 
-async def test_shutdown_finishes_commands_and_closes_idle_streams(inventory: FakeStreamingInventoryServicer) -> None:
-    stopping_server, _ = create_server([SERVICE], inventory.add_to)
+async def test_shutdown_finishes_commands_and_closes_idle_streams(hotels: EchoParticipant) -> None:
+    stopping_server, _ = create_server([PARTICIPANT_SERVICE], hotels.add_to)
     port = stopping_server.add_insecure_port("127.0.0.1:0")
     await stopping_server.start()
     async with create_channel(f"127.0.0.1:{port}") as peer, asyncio.TaskGroup() as group:
@@ -209,7 +209,7 @@ async def test_shutdown_finishes_commands_and_closes_idle_streams(inventory: Fak
         stopping = group.create_task(stopping_server.stop(WAIT_TIMEOUT_SECONDS / 2))
         assert isinstance(await result_or_error(send_until_rejected(multiplexer)), StreamLostError | UnavailableError)
         assert not stopping.done()
-        inventory.release.set()
+        hotels.release.set()
         assert result_name(await slow) == "slow"
         done, _ = await asyncio.wait({stopping}, timeout=WAIT_TIMEOUT_SECONDS / 4)
         assert done
@@ -222,14 +222,14 @@ async def send_until_rejected(multiplexer: GrpcCommandMultiplexer) -> None:
             await send_commands(multiplexer, "more")
 
 
-async def test_command_fails_over_when_its_server_dies(inventory: FakeStreamingInventoryServicer) -> None:
-    doomed = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
-    doomed_server, _ = create_server([SERVICE], doomed.add_to)
+async def test_command_fails_over_when_its_server_dies(hotels: EchoParticipant) -> None:
+    doomed = EchoParticipant(slow_seconds_max=float("inf"))
+    doomed_server, _ = create_server([PARTICIPANT_SERVICE], doomed.add_to)
     port = doomed_server.add_insecure_port("127.0.0.1:0")
     await doomed_server.start()
-    inventory.release.set()
+    hotels.release.set()
     async with (
-        serve_grpc(SERVICE, inventory.add_to) as (other, _),
+        serve_grpc(PARTICIPANT_SERVICE, hotels.add_to) as (other, _),
         create_channel(f"ipv4:127.0.0.1:{port},{other}") as peer,
         asyncio.TaskGroup() as group,
     ):
@@ -240,20 +240,20 @@ async def test_command_fails_over_when_its_server_dies(inventory: FakeStreamingI
                 submitted.append(group.create_task(execute(participant, f"slow-{len(submitted)}")))
                 await asyncio.wait(submitted, timeout=0.05)
         await doomed_server.stop(0)
-    assert doomed.received[0] in inventory.received
+    assert doomed.received[0] in hotels.received
 
 
 async def test_a_command_succeeds_after_the_network_reset_the_connection(
-    inventory: FakeStreamingInventoryServicer,
+    hotels: EchoParticipant,
 ) -> None:
-    async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
+    async with serve_grpc(PARTICIPANT_SERVICE, hotels.add_to) as (address, _):
         network = FaultProxy(("127.0.0.1", int(address.rpartition(":")[2])))
         await network.open()
         async with create_channel(f"127.0.0.1:{network.port}") as peer:
             participant = make_participant(peer)
             await execute(participant, "before")
             await network.reset()
-            assert await execute(participant, "after") == {}
+            assert await execute(participant, "after") == {"text": "after"}
         await network.cut()
 
 
@@ -264,26 +264,24 @@ async def test_unreachable_participant_is_unavailable() -> None:
 
 
 async def test_clock_skew_is_measured_and_does_not_affect_commands() -> None:
-    ahead = FakeStreamingInventoryServicer(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
-    async with serve_grpc(SERVICE, ahead.add_to) as (_, peer):
-        assert await execute(make_participant(peer), "a") == {}
-    skew = metrics.REGISTRY.get_sample_value(names.METRIC_CLOCK_SKEW_SECONDS, {"peer": "inventory"})
+    ahead = EchoParticipant(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
+    async with serve_grpc(PARTICIPANT_SERVICE, ahead.add_to) as (_, peer):
+        assert await execute(make_participant(peer), "a") == {"text": "a"}
+    skew = metrics.REGISTRY.get_sample_value(names.METRIC_CLOCK_SKEW_SECONDS, {"peer": "hotels"})
     assert skew == pytest.approx(600, abs=WAIT_TIMEOUT_SECONDS)
 
 
-async def test_streams_are_balanced_across_replicas(
-    inventory: FakeStreamingInventoryServicer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_streams_are_balanced_across_replicas(hotels: EchoParticipant, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
-    other = FakeStreamingInventoryServicer()
+    other = EchoParticipant()
     async with (
-        serve_grpc(SERVICE, inventory.add_to) as (first, _),
-        serve_grpc(SERVICE, other.add_to) as (second, _),
+        serve_grpc(PARTICIPANT_SERVICE, hotels.add_to) as (first, _),
+        serve_grpc(PARTICIPANT_SERVICE, other.add_to) as (second, _),
         create_channel(f"ipv4:{first},{second}") as peer,
         asyncio.timeout(WAIT_TIMEOUT_SECONDS),
     ):
         multiplexer = make_multiplexer(peer)
-        while not (inventory.received and other.received):
+        while not (hotels.received and other.received):
             assert await send_commands(multiplexer, "a", "b") == ["a", "b"]
 
 
@@ -295,8 +293,8 @@ async def test_keepalive_detects_an_unresponsive_participant(monkeypatch: pytest
 
 
 async def test_malformed_message_ends_the_stream_with_invalid_argument(peer: grpc.aio.Channel) -> None:
-    raw: Any = peer.stream_stream(f"/{SERVICE}/Execute")
-    too_many = inventory_pb2.ExecuteRequest(commands=[inventory_pb2.Command()] * (COMMANDS_MAX + 1))
+    raw: Any = peer.stream_stream(f"/{PARTICIPANT_SERVICE}/Execute")
+    too_many = participant_pb2.ExecuteRequest(commands=[participant_pb2.Command()] * (COMMANDS_MAX + 1))
     for sent in (b"\xff\xff", too_many.SerializeToString()):
         call = raw()
         await call.write(sent)
@@ -311,7 +309,7 @@ async def test_malformed_message_ends_the_stream_with_invalid_argument(peer: grp
 
 
 async def test_server_stops_reading_at_the_in_flight_limit(
-    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer, monkeypatch: pytest.MonkeyPatch
+    peer: grpc.aio.Channel, hotels: EchoParticipant, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_command_stream, "IN_FLIGHT_MAX", 2)
     multiplexer = make_multiplexer(peer)
@@ -320,19 +318,19 @@ async def test_server_stops_reading_at_the_in_flight_limit(
 
         async def has_settled() -> bool:
             done, _ = await asyncio.wait(submitted, timeout=0.3)
-            return 0 < len(done) == len(inventory.received)
+            return 0 < len(done) == len(hotels.received)
 
         await until(has_settled)
-        assert len(inventory.received) <= 2 * grpc_multiplexer.STREAM_POOL_SIZE
-        inventory.release.set()
+        assert len(hotels.received) <= 2 * grpc_multiplexer.STREAM_POOL_SIZE
+        hotels.release.set()
 
 
 async def test_server_applies_backpressure_to_a_client_that_does_not_read(
-    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer, monkeypatch: pytest.MonkeyPatch
+    peer: grpc.aio.Channel, hotels: EchoParticipant, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_command_stream, "IN_FLIGHT_MAX", 100)
-    call = inventory_pb2_grpc.InventoryServiceStub(peer).Execute()
-    message = inventory_pb2.ExecuteRequest(commands=[command("x" * 128)] * 100)
+    call = participant_pb2_grpc.ParticipantServiceStub(peer).Execute()
+    message = participant_pb2.ExecuteRequest(commands=[command("x" * 128)] * 100)
 
     async def send() -> None:
         with suppress(asyncio.CancelledError):
@@ -341,8 +339,8 @@ async def test_server_applies_backpressure_to_a_client_that_does_not_read(
 
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         sending, before = group.create_task(send()), -1
-        while before != len(inventory.received):
-            before = len(inventory.received)
+        while before != len(hotels.received):
+            before = len(hotels.received)
             await asyncio.wait({sending}, timeout=0.3)
         call.cancel()
 

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+import grpc
 import httpx
 
 from inventory.config import InventorySettings
@@ -18,6 +19,7 @@ class InventoryApiClients:
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "inventory_pb2_grpc.InventoryServiceAsyncStub"
+    channel: grpc.aio.Channel
 
 
 @asynccontextmanager
@@ -29,4 +31,4 @@ async def serve_inventory(database_url: str, **settings: Any) -> AsyncIterator[I
         ) as components,
         serve_components(components) as (client, channel),
     ):
-        yield InventoryApiClients(client, inventory_pb2_grpc.InventoryServiceStub(channel))
+        yield InventoryApiClients(client, inventory_pb2_grpc.InventoryServiceStub(channel), channel)

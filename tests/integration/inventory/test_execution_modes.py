@@ -10,12 +10,14 @@ import pytest_asyncio
 from dockyard.errors import InvalidRequestError
 from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
+from shop.actions import DEDUCT_STOCK
 from shop.inventory.v1 import inventory_pb2
 from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.api_harness import InventoryApiClients, serve_inventory
 from tests.integration.inventory.harness import MIGRATIONS
 from tests.integration.participant.stub_coordinator import serve_coordinator
+from tests.participant_commands import fetch_trail, make_command, send_batch, summarise
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 DO, UNDO, CONFIRM = (
@@ -54,39 +56,18 @@ def build_command(
     mode: participant_pb2.ExecutionMode.ValueType = IMMEDIATE,
     sku: str = "lamp",
     **context: Any,
-) -> inventory_pb2.Command:
-    fields: dict[str, Any] = {"transaction_id": transaction_id, "step": "deduct-stock", "operation": operation}
-    command_context = participant_pb2.CommandContext(**fields | {"mode": mode} | context)
-    match operation:
-        case participant_pb2.OPERATION_CONFIRM:
-            return inventory_pb2.Command(context=command_context, confirm=inventory_pb2.ConfirmDeduction())
-        case participant_pb2.OPERATION_UNDO:
-            return inventory_pb2.Command(context=command_context, restock=inventory_pb2.RestockDeducted())
-        case _:
-            lines = [kernel_pb2.Line(sku=sku, quantity=2)]
-            return inventory_pb2.Command(context=command_context, deduct_stock=inventory_pb2.DeductStock(lines=lines))
+) -> participant_pb2.Command:
+    request = inventory_pb2.DeductStock(lines=[kernel_pb2.Line(sku=sku, quantity=2)])
+    return make_command(DEDUCT_STOCK, request, transaction_id, operation, mode=mode, **context)
 
 
-async def execute_batch(inventory: InventoryApiClients, *commands: inventory_pb2.Command) -> list[str]:
-    """Send commands to inventory's `ExecuteBatch` RPC, and summarise each result, such as "confirmed lamp=2"."""
-    request = inventory_pb2.ExecuteBatchRequest(commands=commands)
+async def execute_batch(inventory: InventoryApiClients, *commands: participant_pb2.Command) -> list[str]:
+    """Send commands to inventory's `ExecuteBatch` RPC, and summarise each result."""
+    results = await send_batch(inventory.channel, *commands)
+    words = {DO: "stock_deducted", CONFIRM: "confirmed", UNDO: "restocked"}
     return [
-        _summarise_result(result)
-        for result in (await call_unary(inventory.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
+        summarise(result, words.get(command.operation, "")) for command, result in zip(commands, results, strict=True)
     ]
-
-
-def _summarise_result(result: inventory_pb2.Result) -> str:
-    kind = result.WhichOneof("result")
-    assert kind is not None
-    match kind:
-        case "rejected":
-            return result.rejected.code
-        case "fault":
-            return f"fault {result.fault.code}"
-        case _:
-            lines = " ".join(f"{line.sku}={line.quantity}" for line in getattr(result, kind).lines)
-            return f"{kind} {lines or 'nothing'}"
 
 
 async def get_stock_levels(inventory: InventoryApiClients, sku: str = "lamp") -> tuple[int, int, int]:
@@ -104,10 +85,10 @@ async def get_stock_levels(inventory: InventoryApiClients, sku: str = "lamp") ->
 async def test_confirm_sells_held_or_prepared_stock(
     inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType, before_confirm: tuple[int, int, int]
 ) -> None:
-    assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["stock_deducted lamp=2"]
+    assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["stock_deducted"]
     assert await get_stock_levels(inventory) == before_confirm
     for _ in range(2):
-        assert await execute_batch(inventory, build_command("t1", CONFIRM, mode)) == ["confirmed lamp=2"]
+        assert await execute_batch(inventory, build_command("t1", CONFIRM, mode)) == ["confirmed"]
     assert await get_stock_levels(inventory) == (8, 0, 2)
 
 
@@ -118,9 +99,9 @@ async def test_undo_restores_stock_in_every_mode(
     await execute_batch(inventory, build_command("t1", DO, mode))
     for _ in range(2):
         results = await execute_batch(inventory, build_command("t1", UNDO, mode))
-        assert results == ["restocked nothing" if mode == PREPARE else "restocked lamp=2"]
+        assert results == ["restocked"]
     replayed = await execute_batch(inventory, build_command("t1", DO, mode))
-    assert replayed == ["already-compensated" if mode == PREPARE else "stock_deducted lamp=2"]
+    assert replayed == ["already-compensated" if mode == PREPARE else "stock_deducted"]
     assert await get_stock_levels(inventory) == (10, 0, 0)
 
 
@@ -128,7 +109,7 @@ async def test_undo_restores_stock_in_every_mode(
 async def test_early_undo_blocks_the_action_in_every_mode(
     inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked nothing"]
+    assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked"]
     assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["already-compensated"]
 
 
@@ -139,9 +120,9 @@ async def test_undo_without_a_mode_compensates_every_mode(
     await execute_batch(inventory, build_command("t1", DO, mode))
     if mode != IMMEDIATE:
         await execute_batch(inventory, build_command("t1", CONFIRM, mode))
-    assert await execute_batch(inventory, build_command("t1", UNDO)) == ["restocked lamp=2"]
+    assert await execute_batch(inventory, build_command("t1", UNDO)) == ["restocked"]
     # An undo with the mode is a duplicate of the undo without it.
-    assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked lamp=2"]
+    assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked"]
     assert await get_stock_levels(inventory) == (10, 0, 0)
 
 
@@ -152,7 +133,7 @@ async def test_confirm_after_undo_has_no_effect(
     await execute_batch(inventory, build_command("t1", DO, mode))
     await execute_batch(inventory, build_command("t1", UNDO, mode))
     results = await execute_batch(inventory, build_command("t1", CONFIRM, mode))
-    assert results == ["hold-not-found" if mode == PREPARE else "confirmed nothing"]
+    assert results == ["hold-not-found" if mode == PREPARE else "confirmed"]
     assert await get_stock_levels(inventory) == (10, 0, 0)
 
 
@@ -166,29 +147,29 @@ async def test_batch_can_mix_execution_modes(inventory: InventoryApiClients) -> 
         build_command("t5", UNDO, PREPARE),
     )
     assert results == [
-        "stock_deducted lamp=2",
-        "stock_deducted lamp=2",
+        "stock_deducted",
+        "stock_deducted",
         "out-of-stock",
         "hold-not-found",
-        "restocked nothing",
+        "restocked",
     ]
 
 
 async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryApiClients) -> None:
     mixed = build_command("t1", CONFIRM)
-    mixed.restock.SetInParent()
+    mixed.request = build_command("t1").request
     unknown_mode = build_command("t6")
-    unknown_mode.context.mode = 9  # type: ignore[assignment]
+    unknown_mode.mode = 9  # type: ignore[assignment]
     invalid_commands = [
         mixed,
-        inventory_pb2.Command(),
+        participant_pb2.Command(),
         build_command("a\0b", CONFIRM, RESERVE),
         build_command("\u00e4", DO, PREPARE),
         build_command("t2", CONFIRM, step="confirm-stock"),
         unknown_mode,
     ]
     assert await execute_batch(inventory, *invalid_commands, build_command("t4")) == ["invalid-request"] * 6 + [
-        "stock_deducted lamp=2"
+        "stock_deducted"
     ]
 
 
@@ -208,8 +189,7 @@ async def get_trail(
         [event["description"] for event in rest_body["events"]],
         [(hold["description"], hold["until"] is not None) for hold in rest_body["holds"]],
     )
-    request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
-    grpc_trail = (await call_unary(inventory.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail
+    grpc_trail = await fetch_trail(inventory.channel, transaction_id)
     assert summary == (
         [event.description for event in grpc_trail.events],
         [(hold.description, hold.until_unix_ms > 0) for hold in grpc_trail.holds],
@@ -243,8 +223,7 @@ async def test_the_trail_of_a_prepared_deduction(inventory: InventoryApiClients)
 
 async def test_effect_is_active_until_compensated(inventory: InventoryApiClients) -> None:
     async def get_active_effects(transaction_id: str) -> list[tuple[str, bool]]:
-        request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
-        items = (await call_unary(inventory.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail.active_effects
+        items = (await fetch_trail(inventory.channel, transaction_id)).active_effects
         return [(item.description, item.final) for item in items]
 
     await execute_batch(inventory, build_command("t1"), build_command("t2", DO, PREPARE))
@@ -266,9 +245,7 @@ async def test_trail_requires_a_valid_transaction_id(inventory: InventoryApiClie
     assert response.status_code in {400, 422}
     for invalid_id in ("", "a\0b"):
         with pytest.raises(InvalidRequestError):
-            await call_unary(
-                inventory.stub.GetTrail, inventory_pb2.GetTrailRequest(transaction_id=invalid_id), WAIT_TIMEOUT_SECONDS
-            )
+            await fetch_trail(inventory.channel, invalid_id)
 
 
 # Resolution of expired holds.
@@ -287,8 +264,8 @@ async def test_expired_holds_are_resolved_through_the_coordinator(make_database:
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
             for name in names:
                 mode = RESERVE if name.endswith("held") else PREPARE
-                assert await execute_batch(inventory, build_command(name, DO, mode, lease_ms=1)) == [
-                    "stock_deducted lamp=2"
+                assert await execute_batch(inventory, build_command(name, DO, mode, hold_timeout_ms=1)) == [
+                    "stock_deducted"
                 ]
 
             async def resolved_ids() -> list[str]:
@@ -298,4 +275,4 @@ async def test_expired_holds_are_resolved_through_the_coordinator(make_database:
             await until(resolved_ids)
             assert await get_stock_levels(inventory) == (6, 0, 4)
             late_commands = [build_command("yes-held", CONFIRM, RESERVE), build_command("no-prepared", UNDO, PREPARE)]
-            assert await execute_batch(inventory, *late_commands) == ["confirmed lamp=2", "restocked nothing"]
+            assert await execute_batch(inventory, *late_commands) == ["confirmed", "restocked"]

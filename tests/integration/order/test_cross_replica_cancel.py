@@ -9,7 +9,6 @@ from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.db.database import Database
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.saga.log_entries import CANCEL_REQUESTED
-from order.adapters.participant_contracts import CONTRACTS
 from order.config import OrderSettings
 from order.domain import TCC, OrderLine, PlaceOrder
 from order.handlers import PlaceOrderRequest, RequestOrderCancellation
@@ -19,6 +18,7 @@ from order.wiring import (
     OrderProgressListeners,
     build_commit_listener,
 )
+from shop.actions import PARTICIPANTS
 from tests.integration.order.harness import ADDRESS, LEASE_SECONDS, NOON, TRACEPARENT, OrderHarness
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -59,7 +59,7 @@ async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[Orde
         core = OrderCoreComponents.create(database, PostgresLeaseStore(cluster_database, LEASE_SECONDS), settings)
         clients = {
             name: await stack.enter_async_context(GrpcServiceClient.open(name, UNREACHABLE_ADDRESS, None))
-            for name in CONTRACTS
+            for name in PARTICIPANTS
         }
         coordinators, listeners = (
             CheckoutCoordinators.create(core, clients, settings),

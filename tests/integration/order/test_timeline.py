@@ -20,6 +20,7 @@ import pytest_asyncio
 import order
 from dockyard.db.database import Database
 from dockyard.grpc.client import create_channel
+from dockyard.participant.servicer import PARTICIPANT_SERVICE
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.log import LogAppendRequest, LogRecord
 from dockyard.saga.log_entries import (
@@ -33,16 +34,14 @@ from dockyard.saga.log_entries import (
     UndoDecided,
 )
 from dockyard.saga.postgres_log import PostgresSagaLog
-from dockyard.v1 import participant_pb2
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from order.adapters.choreography_repository import PostgresChoreographyRepository
 from order.config import OrderSettings
 from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 from order.main import build
 from order.ports import ConsumedCheckoutEvent
 from order.saga import INPUT_TYPES
-from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.order.v1 import order_pb2, order_pb2_grpc
-from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port, serve_grpc, serve_http
@@ -54,20 +53,22 @@ HELD_MS = 1_700_000_000_000
 HELD_AT = datetime.fromtimestamp(HELD_MS / 1000, UTC)
 
 
-class StubInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
+class StubInventoryServicer(participant_pb2_grpc.ParticipantServiceServicer):
     """Inventory stub whose audit trail reports a stock hold that was released after 250 ms."""
 
-    async def GetTrail(self, request: inventory_pb2.GetTrailRequest, context: Any) -> inventory_pb2.GetTrailResponse:
+    async def GetTrail(
+        self, request: participant_pb2.GetTrailRequest, context: Any
+    ) -> participant_pb2.GetTrailResponse:
         event = participant_pb2.TrailEvent(
             at_unix_ms=HELD_MS, description="stock held", step="deduct-stock", detail=request.transaction_id
         )
         hold = participant_pb2.HoldInterval(
             description="stock held", since_unix_ms=HELD_MS, until_unix_ms=HELD_MS + 250
         )
-        return inventory_pb2.GetTrailResponse(trail=participant_pb2.Trail(events=[event], holds=[hold]))
+        return participant_pb2.GetTrailResponse(trail=participant_pb2.Trail(events=[event], holds=[hold]))
 
 
-class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
+class StubPaymentServicer(participant_pb2_grpc.ParticipantServiceServicer):
     """Payment stub whose audit trail reports an open card authorisation. Calls block while `gate` is cleared."""
 
     def __init__(self) -> None:
@@ -75,12 +76,14 @@ class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
         self.gate.set()
         self.is_purged = False
 
-    async def GetTrail(self, request: payment_pb2.GetTrailRequest, context: Any) -> payment_pb2.GetTrailResponse:
+    async def GetTrail(
+        self, request: participant_pb2.GetTrailRequest, context: Any
+    ) -> participant_pb2.GetTrailResponse:
         await self.gate.wait()
         if self.is_purged:
-            return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(purged=True))
+            return participant_pb2.GetTrailResponse(trail=participant_pb2.Trail(purged=True))
         hold = participant_pb2.HoldInterval(description="funds held on the card", since_unix_ms=HELD_MS + 1)
-        return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(holds=[hold]))
+        return participant_pb2.GetTrailResponse(trail=participant_pb2.Trail(holds=[hold]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,14 +181,14 @@ async def _serve_participants(payment: StubPaymentServicer) -> AsyncIterator[dic
     inventory = StubInventoryServicer()  # type: ignore[abstract]  # GetTrail is enough here
 
     def add_inventory(server: grpc.aio.Server) -> None:
-        inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
+        participant_pb2_grpc.add_ParticipantServiceServicer_to_server(inventory, server)
 
     def add_payment(server: grpc.aio.Server) -> None:
-        payment_pb2_grpc.add_PaymentServiceServicer_to_server(payment, server)
+        participant_pb2_grpc.add_ParticipantServiceServicer_to_server(payment, server)
 
     async with (
-        serve_grpc("shop.inventory.v1.InventoryService", add_inventory) as (inventory_address, _),
-        serve_grpc("shop.payment.v1.PaymentService", add_payment) as (payment_address, _),
+        serve_grpc(PARTICIPANT_SERVICE, add_inventory) as (inventory_address, _),
+        serve_grpc(PARTICIPANT_SERVICE, add_payment) as (payment_address, _),
     ):
         with closed_port() as port:
             yield {

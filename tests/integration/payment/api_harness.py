@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+import grpc
 import httpx
 
 from payment.config import PaymentSettings
@@ -24,6 +25,7 @@ class PaymentApiClients:
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
+    channel: grpc.aio.Channel
 
 
 @asynccontextmanager
@@ -42,4 +44,4 @@ async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> Asy
         **overrides,
     )
     async with PROCESS.build(payment_settings) as components, serve_components(components) as (client, channel):
-        yield PaymentApiClients(client, payment_pb2_grpc.PaymentServiceStub(channel))
+        yield PaymentApiClients(client, payment_pb2_grpc.PaymentServiceStub(channel), channel)

@@ -9,6 +9,7 @@ from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, R
 from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
 from payment.domain import derive_payment_id
+from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
 from tests.card_encryption_keys import ENCRYPTOR
@@ -16,6 +17,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
 from tests.integration.payment.harness import MIGRATIONS
+from tests.participant_commands import make_command, send_batch
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 DO, UNDO, CONFIRM = (
@@ -253,43 +255,23 @@ def build_command(
     operation: participant_pb2.Operation.ValueType = DO,
     card: str = "tok_ok",
     **context: Any,
-) -> payment_pb2.Command:
-    fields: dict[str, Any] = {"transaction_id": transaction_id, "step": "charge", "operation": operation} | context
-    command_context = participant_pb2.CommandContext(**fields)
-    if operation == UNDO:
-        return payment_pb2.Command(context=command_context, refund=payment_pb2.RefundCharge())
-    if operation == CONFIRM:
-        return payment_pb2.Command(context=command_context, capture=payment_pb2.CaptureCharge())
+) -> participant_pb2.Command:
     charge = payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card=card)
-    return payment_pb2.Command(context=command_context, charge=charge)
+    return make_command(CHARGE, charge, transaction_id, operation, **context)
 
 
-async def execute_batch(payment: PaymentApiClients, *commands: payment_pb2.Command) -> list[str]:
+async def execute_batch(payment: PaymentApiClients, *commands: participant_pb2.Command) -> list[str]:
     """Send commands to payment's `ExecuteBatch` RPC, and summarise each result, such as "charged"."""
-    request = payment_pb2.ExecuteBatchRequest(commands=commands)
-    return [
-        _summarise_result(result)
-        for result in (await call_unary(payment.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
-    ]
+    return list(map(_summarise_result, commands, await send_batch(payment.channel, *commands)))
 
 
-def _summarise_result(result: payment_pb2.Result) -> str:
-    kind = result.WhichOneof("result")
-    assert kind is not None
-    match kind:
-        case "rejected":
-            return result.rejected.code
-        case "fault":
-            return (
-                f"{result.fault.code} {participant_pb2.FaultKind.Name(result.fault.kind).removeprefix('FAULT_KIND_')}"
-            )
-        case "refunded" | "captured" if not getattr(result, kind).payment_id:
-            return f"nothing {kind}"
-        case _:
-            return kind
+def _summarise_result(command: participant_pb2.Command, result: participant_pb2.Result) -> str:
+    if result.HasField("fault"):
+        return f"{result.fault.code} {participant_pb2.FaultKind.Name(result.fault.kind).removeprefix('FAULT_KIND_')}"
+    return result.rejection.code or {DO: "charged", CONFIRM: "captured", UNDO: "refunded"}[command.operation]
 
 
-async def retry_until_finished(payment: PaymentApiClients, request: payment_pb2.Command) -> str:
+async def retry_until_finished(payment: PaymentApiClients, request: participant_pb2.Command) -> str:
     while (summary := (await execute_batch(payment, request))[0]).startswith("request-in-progress"):
         pass
     return summary
@@ -307,9 +289,8 @@ async def test_slow_card_does_not_block_its_batch(
 
 
 async def test_fault_includes_retry_after(short_timeout_payment: PaymentApiClients) -> None:
-    request = payment_pb2.ExecuteBatchRequest(commands=[build_command("t1", card="tok_slow")])
-    fault = (await call_unary(short_timeout_payment.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results[0].fault
-    assert fault.retry_after_ms == 250
+    (result,) = await send_batch(short_timeout_payment.channel, build_command("t1", card="tok_slow"))
+    assert result.fault.retry_after_ms == 250
     await retry_until_finished(short_timeout_payment, build_command("t1", card="tok_slow"))
 
 
@@ -342,25 +323,23 @@ async def test_card_encrypted_for_another_order_is_rejected_permanently(payment:
     for mode in participant_pb2.ExecutionMode.values():
         stolen_card_command = build_command(f"thief-{mode}", card=encrypted, mode=mode)
         assert [await execute_batch(payment, stolen_card_command) for _ in range(2)] == [["card-decryption-failed"]] * 2
-        assert await execute_batch(payment, build_command(f"thief-{mode}", UNDO, mode=mode)) == ["nothing refunded"]
+        assert await execute_batch(payment, build_command(f"thief-{mode}", UNDO, mode=mode)) == ["refunded"]
     assert await execute_batch(payment, build_command("t1", card=encrypted)) == ["charged"]
 
 
 async def test_invalid_command_does_not_fail_its_batch(payment: PaymentApiClients) -> None:
-    mismatched = payment_pb2.Command(
-        context=participant_pb2.CommandContext(transaction_id="t1", step="charge", operation=UNDO),
-        charge=payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card="tok_ok"),
-    )
+    mismatched = build_command("t1")
+    mismatched.operation = UNDO
     results = await execute_batch(
         payment,
         mismatched,
-        payment_pb2.Command(),
+        participant_pb2.Command(),
         build_command("a\0b"),
         build_command("t2", step="a\0b"),
         build_command("t3", UNDO),
         build_command("t4"),
     )
-    assert results == ["invalid-request"] * 4 + ["nothing refunded", "charged"]
+    assert results == ["invalid-request"] * 4 + ["refunded", "charged"]
 
 
 async def test_commands_are_in_doubt_while_the_provider_is_unreachable(make_database: DatabaseFactory) -> None:

@@ -15,7 +15,7 @@ import pytest
 import pytest_asyncio
 
 from dockyard.errors import DockyardError
-from dockyard.grpc.client import call_unary, create_channel
+from dockyard.grpc.client import create_channel
 from dockyard.participant.prepared_transactions import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
 from dockyard.participant.unit_of_work import commit_failpoints
 from dockyard.runtime import failpoints
@@ -23,13 +23,15 @@ from dockyard.v1 import participant_pb2
 from dockyard_cli.local.ports import free_port
 from payment.main import MIGRATIONS, PROCESS
 from payment.payment_flow import AFTER_PROVIDER_CALL, BEFORE_PROVIDER_CALL
+from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
-from shop.payment.v1 import payment_pb2, payment_pb2_grpc
+from shop.payment.v1 import payment_pb2
 from tests.card_encryption_keys import PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.forked_service import ForkedService
 from tests.integration.participant.harness import rows
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
+from tests.participant_commands import make_command, send_batch
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 RECOVERY_TIMEOUT_SECONDS = 60.0
@@ -117,16 +119,12 @@ class PaymentCrashHarness:
         """Send payment one gRPC batch with a command per transaction, and return result summaries, or [] on failure."""
         commands = [_build_command(operation, item, mode) for item in transaction_ids]
         async with create_channel(self.grpc_address) as grpc_channel:
-            execute = payment_pb2_grpc.PaymentServiceStub(grpc_channel).ExecuteBatch
             try:
-                response = await call_unary(
-                    execute, payment_pb2.ExecuteBatchRequest(commands=commands), WAIT_TIMEOUT_SECONDS
-                )
+                results = await send_batch(grpc_channel, *commands)
             except DockyardError:
                 return []
-        return [
-            result.rejected.code or result.fault.code or str(result.WhichOneof("result")) for result in response.results
-        ]
+        success = {CONFIRM: "captured", UNDO: "refunded"}.get(operation, "charged")
+        return [result.rejection.code or result.fault.code or success for result in results]
 
     async def open_authorisations(self) -> list[tuple[str, int]]:
         """Return the payment provider's card authorisations that are neither captured nor voided."""
@@ -158,17 +156,10 @@ class PaymentCrashHarness:
 
 def _build_command(
     operation: participant_pb2.Operation.ValueType, transaction_id: str, mode: participant_pb2.ExecutionMode.ValueType
-) -> payment_pb2.Command:
-    context = participant_pb2.CommandContext(
-        transaction_id=transaction_id, step="charge", operation=operation, mode=mode
-    )
-    if operation == UNDO:
-        return payment_pb2.Command(context=context, refund=payment_pb2.RefundCharge())
-    if operation == CONFIRM:
-        return payment_pb2.Command(context=context, capture=payment_pb2.CaptureCharge())
+) -> participant_pb2.Command:
     amount = kernel_pb2.Money(minor_units=4900, currency="EUR")
     charge = payment_pb2.ChargeCard(account_id="ada", amount=amount, card="tok_ok")
-    return payment_pb2.Command(context=context, charge=charge)
+    return make_command(CHARGE, charge, transaction_id, operation, mode=mode)
 
 
 async def _post_for_status(client: httpx.AsyncClient, path: str, body: Mapping[str, Any] | None) -> int:

@@ -29,6 +29,7 @@ from tests.integration.payment.test_api import (
     provider_net_amounts,
     retry_until_finished,
 )
+from tests.participant_commands import fetch_trail
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -89,7 +90,7 @@ async def test_undo_voids_the_authorisation(
 async def test_early_undo_blocks_the_action_in_every_mode(
     payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    assert await execute_batch(payment, build_command("t1", UNDO, mode=mode)) == ["nothing refunded"]
+    assert await execute_batch(payment, build_command("t1", UNDO, mode=mode)) == ["refunded"]
     assert await execute_batch(payment, build_command("t1", DO, mode=mode)) == ["already-compensated"]
     assert await provider_statuses(psp) == []
 
@@ -140,7 +141,7 @@ async def test_batch_can_mix_execution_modes(payment: PaymentApiClients) -> None
         "charged",
         "card-declined",
         "hold-not-found",
-        "nothing refunded",
+        "refunded",
         "invalid-request",
         "invalid-request",
     ]
@@ -160,11 +161,7 @@ async def get_trail(payment: PaymentApiClients, transaction_id: str = "t1") -> t
         [event["description"] for event in rest_body["events"]],
         [(hold["description"], hold["until"] is not None) for hold in rest_body["holds"]],
     )
-    grpc_trail = (
-        await call_unary(
-            payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), WAIT_TIMEOUT_SECONDS
-        )
-    ).trail
+    grpc_trail = await fetch_trail(payment.channel, transaction_id)
     assert summary == (
         [event.description for event in grpc_trail.events],
         [(hold.description, hold.until_unix_ms > 0) for hold in grpc_trail.holds],
@@ -206,11 +203,7 @@ async def get_active_effects(payment: PaymentApiClients, transaction_id: str = "
     Also assert that the REST and gRPC audit trails agree.
     """
     rest_body = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["active_effects"]
-    grpc_trail = (
-        await call_unary(
-            payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), WAIT_TIMEOUT_SECONDS
-        )
-    ).trail
+    grpc_trail = await fetch_trail(payment.channel, transaction_id)
     assert [(item["description"], item["step"], item["final"]) for item in rest_body] == [
         (item.description, item.step, item.final) for item in grpc_trail.active_effects
     ]
@@ -235,9 +228,7 @@ async def test_trail_requires_a_valid_transaction_id(payment: PaymentApiClients)
     assert (await payment.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
     for invalid_id in ("", "a\0b"):
         with pytest.raises(InvalidRequestError):
-            await call_unary(
-                payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=invalid_id), WAIT_TIMEOUT_SECONDS
-            )
+            await fetch_trail(payment.channel, invalid_id)
 
 
 # Resolution of expired holds.
@@ -258,7 +249,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
             for name in names:
                 mode = RESERVE if name.endswith("held") else PREPARE
-                assert await execute_batch(payment, build_command(name, DO, mode=mode, lease_ms=1)) in (
+                assert await execute_batch(payment, build_command(name, DO, mode=mode, hold_timeout_ms=1)) in (
                     ["charged"],
                     ["already-compensated"],
                 )

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+import grpc
 import httpx
 
 from shipping.config import ShippingSettings
@@ -18,6 +19,7 @@ class ShippingApiClients:
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "shipping_pb2_grpc.ShippingServiceAsyncStub"
+    channel: grpc.aio.Channel
 
 
 @asynccontextmanager
@@ -29,4 +31,4 @@ async def serve_shipping(database_url: str, **settings: Any) -> AsyncIterator[Sh
         ) as components,
         serve_components(components) as (client, channel),
     ):
-        yield ShippingApiClients(client, shipping_pb2_grpc.ShippingServiceStub(channel))
+        yield ShippingApiClients(client, shipping_pb2_grpc.ShippingServiceStub(channel), channel)

@@ -8,16 +8,17 @@ import pytest
 import pytest_asyncio
 
 from dockyard.errors import InvalidRequestError
-from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
 from shipping.domain import derive_shipment_id
+from shop.actions import BOOK_SHIPMENT
 from shop.kernel.v1 import kernel_pb2
 from shop.shipping.v1 import shipping_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.stub_coordinator import serve_coordinator
 from tests.integration.shipping.api_harness import ShippingApiClients, serve_shipping
 from tests.integration.shipping.harness import MIGRATIONS
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.participant_commands import fetch_trail, make_command, send_batch, summarise
+from tests.waiting import until
 
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,
@@ -52,38 +53,20 @@ def build_command(
     mode: participant_pb2.ExecutionMode.ValueType = IMMEDIATE,
     zone: str = "DE",
     **context: Any,
-) -> shipping_pb2.Command:
-    fields: dict[str, Any] = {"transaction_id": transaction_id, "step": "book-shipment", "operation": operation}
-    command_context = participant_pb2.CommandContext(**fields | {"mode": mode} | context)
-    match operation:
-        case participant_pb2.OPERATION_CONFIRM:
-            return shipping_pb2.Command(context=command_context, confirm=shipping_pb2.ConfirmBooking())
-        case participant_pb2.OPERATION_UNDO:
-            return shipping_pb2.Command(context=command_context, cancel=shipping_pb2.Cancel())
-        case _:
-            address = kernel_pb2.Address(name="Ada", street="Quay 1", city="Hamburg", postcode="20457", zone=zone)
-            return shipping_pb2.Command(context=command_context, book=shipping_pb2.BookShipment(address=address))
+) -> participant_pb2.Command:
+    address = kernel_pb2.Address(name="Ada", street="Quay 1", city="Hamburg", postcode="20457", zone=zone)
+    return make_command(
+        BOOK_SHIPMENT, shipping_pb2.BookShipment(address=address), transaction_id, operation, mode=mode, **context
+    )
 
 
-async def execute_batch(shipping: ShippingApiClients, *commands: shipping_pb2.Command) -> list[str]:
-    """Send commands to shipping's `ExecuteBatch` RPC, and summarise each result, such as "booked <shipment id>"."""
-    request = shipping_pb2.ExecuteBatchRequest(commands=commands)
+async def execute_batch(shipping: ShippingApiClients, *commands: participant_pb2.Command) -> list[str]:
+    """Send commands to shipping's `ExecuteBatch` RPC, and summarise each result."""
+    results = await send_batch(shipping.channel, *commands)
+    words = {DO: "booked", CONFIRM: "confirmed", UNDO: "cancelled"}
     return [
-        _summarise_result(result)
-        for result in (await call_unary(shipping.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
+        summarise(result, words.get(command.operation, "")) for command, result in zip(commands, results, strict=True)
     ]
-
-
-def _summarise_result(result: shipping_pb2.Result) -> str:
-    kind = result.WhichOneof("result")
-    assert kind is not None
-    match kind:
-        case "rejected":
-            return result.rejected.code
-        case "fault":
-            return f"fault {result.fault.code}"
-        case _:
-            return f"{kind} {getattr(result, kind).shipment_id}".rstrip()
 
 
 async def get_status(shipping: ShippingApiClients, shipment_id: str) -> str:
@@ -95,10 +78,10 @@ async def get_status(shipping: ShippingApiClients, shipment_id: str) -> str:
 async def test_confirm_releases_a_held_or_prepared_shipment(
     shipping: ShippingApiClients, mode: participant_pb2.ExecutionMode.ValueType, before_confirm: str
 ) -> None:
-    assert await execute_batch(shipping, build_command("t1", DO, mode)) == [f"booked {T1_SHIPMENT_ID}"]
+    assert await execute_batch(shipping, build_command("t1", DO, mode)) == ["booked"]
     assert await get_status(shipping, T1_SHIPMENT_ID) == before_confirm
     for _ in range(2):
-        assert await execute_batch(shipping, build_command("t1", CONFIRM, mode)) == [f"confirmed {T1_SHIPMENT_ID}"]
+        assert await execute_batch(shipping, build_command("t1", CONFIRM, mode)) == ["confirmed"]
     assert await get_status(shipping, T1_SHIPMENT_ID) == "released"
 
 
@@ -109,9 +92,9 @@ async def test_undo_cancels_the_booking_in_every_mode(
     await execute_batch(shipping, build_command("t1", DO, mode))
     for _ in range(2):
         results = await execute_batch(shipping, build_command("t1", UNDO, mode))
-        assert results == ["cancelled" if mode == PREPARE else f"cancelled {T1_SHIPMENT_ID}"]
+        assert results == ["cancelled"]
     replayed = await execute_batch(shipping, build_command("t1", DO, mode))
-    assert replayed == ["already-compensated" if mode == PREPARE else f"booked {T1_SHIPMENT_ID}"]
+    assert replayed == ["already-compensated" if mode == PREPARE else "booked"]
     assert await get_status(shipping, T1_SHIPMENT_ID) in {"cancelled", "none"}
 
 
@@ -130,9 +113,9 @@ async def test_undo_without_a_mode_compensates_every_mode(
     await execute_batch(shipping, build_command("t1", DO, mode))
     if mode != IMMEDIATE:
         await execute_batch(shipping, build_command("t1", CONFIRM, mode))
-    assert await execute_batch(shipping, build_command("t1", UNDO)) == [f"cancelled {T1_SHIPMENT_ID}"]
+    assert await execute_batch(shipping, build_command("t1", UNDO)) == ["cancelled"]
     # An undo with the mode is a duplicate of the undo without it.
-    assert await execute_batch(shipping, build_command("t1", UNDO, mode)) == [f"cancelled {T1_SHIPMENT_ID}"]
+    assert await execute_batch(shipping, build_command("t1", UNDO, mode)) == ["cancelled"]
     assert await get_status(shipping, T1_SHIPMENT_ID) == "cancelled"
 
 
@@ -146,8 +129,8 @@ async def test_batch_can_mix_execution_modes(shipping: ShippingApiClients) -> No
         build_command("t5", UNDO, PREPARE),
     )
     assert results == [
-        f"booked {T1_SHIPMENT_ID}",
-        f"booked {derive_shipment_id('t2')}",
+        "booked",
+        "booked",
         "zone-not-served",
         "hold-not-found",
         "cancelled",
@@ -156,18 +139,16 @@ async def test_batch_can_mix_execution_modes(shipping: ShippingApiClients) -> No
 
 async def test_invalid_command_does_not_fail_its_batch(shipping: ShippingApiClients) -> None:
     mixed = build_command("t1", CONFIRM)
-    mixed.cancel.SetInParent()
+    mixed.request = build_command("t1").request
     invalid_commands = [
         mixed,
-        shipping_pb2.Command(),
+        participant_pb2.Command(),
         build_command("a\0b"),
         build_command("ä", DO, PREPARE),
         build_command("t2", step="send-parcel"),
         build_command("t3", zone="nowhere"),
     ]
-    assert await execute_batch(shipping, *invalid_commands, build_command("t4")) == ["invalid-request"] * 6 + [
-        f"booked {derive_shipment_id('t4')}"
-    ]
+    assert await execute_batch(shipping, *invalid_commands, build_command("t4")) == ["invalid-request"] * 6 + ["booked"]
 
 
 # Audit trail.
@@ -186,8 +167,7 @@ async def get_trail(
         [event["description"] for event in rest_body["events"]],
         [(hold["description"], hold["until"] is not None) for hold in rest_body["holds"]],
     )
-    request = shipping_pb2.GetTrailRequest(transaction_id=transaction_id)
-    grpc_trail = (await call_unary(shipping.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail
+    grpc_trail = await fetch_trail(shipping.channel, transaction_id)
     assert summary == (
         [event.description for event in grpc_trail.events],
         [(hold.description, hold.until_unix_ms > 0) for hold in grpc_trail.holds],
@@ -229,18 +209,16 @@ async def test_trail_requires_a_valid_transaction_id(shipping: ShippingApiClient
     assert (await shipping.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
     for invalid_id in ("", "a\0b"):
         with pytest.raises(InvalidRequestError):
-            await call_unary(
-                shipping.stub.GetTrail, shipping_pb2.GetTrailRequest(transaction_id=invalid_id), WAIT_TIMEOUT_SECONDS
-            )
+            await fetch_trail(shipping.channel, invalid_id)
 
 
 # Resolution of expired holds.
 
 
-async def try_booking(shipping: ShippingApiClients, booking: shipping_pb2.Command) -> list[str]:
+async def try_booking(shipping: ShippingApiClients, booking: participant_pb2.Command) -> list[str]:
     """Try to book a shipment, and return a one-item result list, or [] if a two-phase commit has locked the day."""
     (summary,) = await execute_batch(shipping, booking)
-    assert summary in {f"booked {derive_shipment_id(booking.context.transaction_id)}", "fault database-busy"}
+    assert summary in {"booked", "fault database-busy"}
     return [summary] if summary.startswith("booked") else []
 
 
@@ -257,7 +235,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(make_database:
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
             for name in names:
                 mode = RESERVE if name.endswith("held") else PREPARE
-                await until(partial(try_booking, shipping, build_command(name, DO, mode, lease_ms=1)))
+                await until(partial(try_booking, shipping, build_command(name, DO, mode, hold_timeout_ms=1)))
 
             async def resolved_ids() -> list[str]:
                 trails = [(await shipping.http.get(f"/v1/transactions/{name}/trail")).json() for name in names]
@@ -269,6 +247,6 @@ async def test_expired_holds_are_resolved_through_the_coordinator(make_database:
             assert await execute_batch(
                 shipping, build_command("yes-held", CONFIRM, RESERVE), build_command("no-prepared", UNDO, PREPARE)
             ) == [
-                f"confirmed {derive_shipment_id('yes-held')}",
+                "confirmed",
                 "cancelled",
             ]

@@ -15,10 +15,10 @@ NET_DEV = """Inter-|   Receive                                    |  Transmit
   eth0:     99   1 0 0 0 0 0 0     77   1 0 0 0 0 0 0
 """
 METRICS = """# TYPE dockyard_grpc_calls_total counter
-dockyard_grpc_calls_total{method="inventory.v1.InventoryService/ExecuteBatch",code="OK"} 40.0
-dockyard_grpc_calls_total{method="inventory.v1.InventoryService/ExecuteBatch",code="UNAVAILABLE"} 2.0
+dockyard_grpc_calls_total{method="dockyard.v1.ParticipantService/ExecuteBatch",code="OK"} 40.0
+dockyard_grpc_calls_total{method="dockyard.v1.ParticipantService/ExecuteBatch",code="UNAVAILABLE"} 2.0
 dockyard_grpc_calls_total{method="grpc.health.v1.Health/Check",code="OK"} 1000.0
-dockyard_grpc_calls_created{method="inventory.v1.InventoryService/ExecuteBatch",code="OK"} 1.7e+09
+dockyard_grpc_calls_created{method="dockyard.v1.ParticipantService/ExecuteBatch",code="OK"} 1.7e+09
 """
 
 

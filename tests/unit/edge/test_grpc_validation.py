@@ -40,10 +40,13 @@ def test_invalid_field_is_reported_by_its_path() -> None:
 
 
 def test_the_largest_batch_of_commands_fits_into_a_message() -> None:
-    context = participant_pb2.CommandContext(
-        transaction_id="o" * 64, step="reserve", baggage="b" * 8192, tracestate="t" * 512
-    )
     lines = [kernel_pb2.Line(sku="s" * ID.max_length, quantity=10_000)] * LINES_MAX
-    command = inventory_pb2.Command(context=context, deduct_stock=inventory_pb2.DeductStock(lines=lines))
-    batch = inventory_pb2.ExecuteRequest(commands=[command] * COMMANDS_PER_CALL_MAX)
+    command = participant_pb2.Command(
+        transaction_id="o" * 64,
+        action="deduct-stock",
+        baggage="b" * 8192,
+        tracestate="t" * 512,
+        request=inventory_pb2.DeductStock(lines=lines).SerializeToString(),
+    )
+    batch = participant_pb2.ExecuteRequest(commands=[command] * COMMANDS_PER_CALL_MAX)
     assert BATCH_REQUEST_BYTES_MAX / 2 < batch.ByteSize() < BATCH_REQUEST_BYTES_MAX

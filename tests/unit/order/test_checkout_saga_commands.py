@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from dockyard.saga.definition import Saga
 from order.domain import Address, OrderLine, PlaceOrder, fold, place
-from order.saga import CHECKOUT_SAGAS, BookShipment, ChargeCard, DeductStock, to_checkout_input
+from order.saga import CHECKOUT_SAGAS, to_checkout_input
 from shop.money import Money
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -23,8 +23,7 @@ def test_checkout_commands_match_the_order(coordination: str) -> None:
     saga: Saga = CHECKOUT_SAGAS[coordination]
     commands = [step.do(checkout, {}) for step in saga.steps]
     assert {command.transaction_id for command in commands} == {"ord_1"}
-    assert [command.body for command in commands if command.body is not None] == [
-        DeductStock(LINES),
-        ChargeCard("ada", Money(2 * 4900 + 3 * 250, "EUR"), "encrypted"),
-        BookShipment(ADDRESS),
-    ]
+    stock, charge, booking = (command.body for command in commands if command.body is not None)
+    assert [(line.sku, line.quantity) for line in stock.lines] == [("lamp", 2), ("rope", 3)]
+    assert (charge.account_id, charge.amount.minor_units, charge.card) == ("ada", 2 * 4900 + 3 * 250, "encrypted")
+    assert (booking.address.street, booking.address.zone, booking.parcels) == ("Quay 1", "DE", 1)

@@ -7,23 +7,26 @@ import pytest
 from dockyard.errors import (
     IdempotencyKeyReusedError,
     InDoubtError,
+    InvalidRequestError,
     LockTimeoutError,
     RejectedError,
     UnavailableError,
 )
+from dockyard.participant.action import Action
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.grpc_command_execution import execute_batch
+from dockyard.participant.servicer import decode_request
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import Priority, RequestContext, current_request, use_request_context
 from dockyard.telemetry.tracing import save_context
 from dockyard.v1 import participant_pb2
-from shop.inventory.v1 import inventory_pb2
+from tests.participant_commands import DO, UNDO, summarise
 
 UNAVAILABLE, IN_DOUBT = "FAULT_KIND_UNAVAILABLE", "FAULT_KIND_IN_DOUBT"
-# By step name: the error that the command raises, and the result that the coordinator receives.
+# By action name: the error that the command raises, and the result that the coordinator receives.
 ERROR_CASES: dict[str, tuple[Exception, str]] = {
     "unavailable": (UnavailableError("retry later"), UNAVAILABLE),
-    "locked": (LockTimeoutError.for_row("lamp"), UNAVAILABLE),
+    "locked": (LockTimeoutError.for_row("ritz"), UNAVAILABLE),
     "lost": (InDoubtError("no response"), IN_DOUBT),
     "broken": (ValueError("a bug"), IN_DOUBT),
     "declined": (RejectedError("no"), "rejected"),
@@ -31,79 +34,95 @@ ERROR_CASES: dict[str, tuple[Exception, str]] = {
 }
 
 
-async def execute(command: Any, _: CommandOptions) -> str:
-    step = command.context.step
-    if step in ERROR_CASES:
-        raise ERROR_CASES[step][0]
-    return f"{step} done"
+def command(action: str = "reserve", **fields: Any) -> participant_pb2.Command:
+    fields = {"transaction_id": "t1", "action": action, "operation": DO, **fields}
+    return participant_pb2.Command(**fields)
 
 
-def describe_failure(
-    rejected: participant_pb2.Rejection | None = None, fault: participant_pb2.Fault | None = None
-) -> str:
-    assert (rejected is None) != (fault is None)
-    return participant_pb2.FaultKind.Name(fault.kind) if fault else "rejected"
+async def execute(command: participant_pb2.Command, _: CommandOptions) -> bytes:
+    if command.action in ERROR_CASES:
+        raise ERROR_CASES[command.action][0]
+    return f"{command.step} done".encode()
+
+
+def describe(result: participant_pb2.Result) -> str:
+    if result.HasField("fault"):
+        return participant_pb2.FaultKind.Name(result.fault.kind)
+    return "rejected" if result.HasField("rejection") else result.result.decode()
 
 
 async def test_each_command_in_a_batch_gets_its_own_result() -> None:
-    contexts = [
-        participant_pb2.CommandContext(transaction_id="t1", step=step, operation=participant_pb2.OPERATION_DO)
-        for step in ("first", *ERROR_CASES, "last")
-    ]
-    results = await execute_batch(
-        [inventory_pb2.Command(context=context) for context in contexts], execute, describe_failure
-    )
-    assert results == ["first done", *(expected for _, expected in ERROR_CASES.values()), "last done"]
+    results = await execute_batch([command(action) for action in ("first", *ERROR_CASES, "last")], execute)
+    assert list(map(describe, results)) == ["first done", *(kind for _, kind in ERROR_CASES.values()), "last done"]
+
+
+async def test_step_defaults_to_the_name_of_the_action() -> None:
+    results = await execute_batch([command("reserve"), command("reserve", step="second")], execute)
+    assert list(map(describe, results)) == ["reserve done", "second done"]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"transaction_id": ""},
+        {"transaction_id": "a\0b"},
+        {"action": ""},
+        {"step": "a\0b"},
+        {"coordinator": "a\0b"},
+        {"operation": participant_pb2.OPERATION_UNSPECIFIED},
+        {"operation": UNDO, "request": b"{}"},
+        {"hold_timeout_ms": -1},
+        {"time_left_ms": -1},
+    ],
+    ids=str,
+)
+async def test_invalid_command_does_not_fail_its_batch(fields: dict[str, Any]) -> None:
+    results = await execute_batch([command(**fields), command()], execute)
+    assert list(map(summarise, results)) == ["invalid-request", "ok"]
+
+
+@pytest.mark.parametrize(
+    "data", [b"\xff\xff", participant_pb2.GetTrailRequest(transaction_id="a\0b").SerializeToString()]
+)
+def test_malformed_or_invalid_protobuf_request_is_rejected(data: bytes) -> None:
+    with pytest.raises(InvalidRequestError):
+        decode_request(Action("hotels", "look-up", request=participant_pb2.GetTrailRequest), data)
 
 
 async def test_sub_millisecond_retry_after_is_rounded_up() -> None:
-    async def busy(_: Any, __: CommandOptions) -> str:
+    async def busy(_: object, __: CommandOptions) -> bytes:
         raise InDoubtError("the provider is busy", retry_after_seconds=0.0004)
 
-    def describe_retry_after(fault: participant_pb2.Fault) -> str:
-        return f"in {fault.retry_after_ms} ms"
-
-    context = participant_pb2.CommandContext(transaction_id="t1", step="deduct", operation=participant_pb2.OPERATION_DO)
-    assert await execute_batch([inventory_pb2.Command(context=context)], busy, describe_retry_after) == ["in 1 ms"]
+    (result,) = await execute_batch([command()], busy)
+    assert result.fault.retry_after_ms == 1
 
 
 async def test_trace_context_is_propagated_per_command_without_an_exporter() -> None:
-    async def capture_context(_: object, __: CommandOptions) -> dict[str, str]:
-        return save_context()
+    seen = []
+
+    async def capture_context(_: object, __: CommandOptions) -> bytes:
+        seen.append(save_context())
+        return b""
 
     contexts = [
-        participant_pb2.CommandContext(
-            transaction_id="t1",
-            step="first",
-            operation=participant_pb2.OPERATION_DO,
-            traceparent=f"00-{letter * 32}-{'b' * 16}-00",
-            tracestate=f"{letter}=1",
-            baggage=f"{letter}=2",
-        )
+        {"traceparent": f"00-{letter * 32}-{'b' * 16}-00", "tracestate": f"{letter}=1", "baggage": f"{letter}=2"}
         for letter in ("a", "c")
     ]
-    results = await execute_batch(
-        [inventory_pb2.Command(context=context) for context in contexts], capture_context, lambda **_: {}
-    )
-    assert results == [
-        {"traceparent": context.traceparent, "tracestate": context.tracestate, "baggage": context.baggage}
-        for context in contexts
-    ]
+    await execute_batch([command(**context) for context in contexts], capture_context)
+    assert seen == contexts
 
 
 async def test_action_has_a_deadline_and_compensation_has_critical_priority() -> None:
-    async def capture_context(_: object, __: CommandOptions) -> RequestContext:
-        return current_request()
+    seen = []
+
+    async def capture_context(_: object, __: CommandOptions) -> bytes:
+        seen.append(current_request())
+        return b""
 
     now = SystemClock().monotonic()
-    contexts = [
-        participant_pb2.CommandContext(
-            transaction_id="t1", step="first", operation=operation, attempt=attempt, time_left_ms=5_000
-        )
-        for operation, attempt in ((participant_pb2.OPERATION_DO, 2), (participant_pb2.OPERATION_UNDO, 1))
-    ]
+    commands = [command(attempt=2, time_left_ms=5_000), command(operation=UNDO, attempt=1, time_left_ms=5_000)]
     with use_request_context(RequestContext(deadline=now - 1)):
-        commands = [inventory_pb2.Command(context=context) for context in contexts]
-        do, undo = await execute_batch(commands, capture_context, lambda **_: RequestContext())
+        await execute_batch(commands, capture_context)
+    do, undo = seen
     assert (do.deadline == pytest.approx(now + 5, abs=1), do.priority, do.attempt) == (True, Priority.NORMAL, 2)
     assert undo == RequestContext(priority=Priority.CRITICAL)

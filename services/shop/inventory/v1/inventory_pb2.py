@@ -23,72 +23,49 @@ _sym_db = _symbol_database.Default()
 
 
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
-from dockyard.v1 import participant_pb2 as dockyard_dot_v1_dot_participant__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!shop/inventory/v1/inventory.proto\x12\x11shop.inventory.v1\x1a\x1bshop/kernel/v1/kernel.proto\x1a\x1d\x64ockyard/v1/participant.proto\"\x9f\x01\n\x07Product\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\x12\x10\n\x08reserved\x18\x05 \x01(\x03\x12\x0c\n\x04sold\x18\x06 \x01(\x03\x12\x10\n\x08received\x18\x07 \x01(\x03\x12\x10\n\x08revision\x18\x08 \x01(\x03\"^\n\nNewProduct\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\"a\n\x15\x43reateProductsRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12/\n\x08products\x18\x02 \x03(\x0b\x32\x1d.shop.inventory.v1.NewProduct\"F\n\x16\x43reateProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\" \n\x11GetProductRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\"A\n\x12GetProductResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"J\n\x13ListProductsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\x12\x0c\n\x04skus\x18\x03 \x03(\t\"]\n\x14ListProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"M\n\x13ReceiveStockRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x0b\n\x03sku\x18\x02 \x01(\t\x12\x10\n\x08quantity\x18\x03 \x01(\x03\"C\n\x14ReceiveStockResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"Q\n\x12\x44\x65\x64uctStockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12#\n\x05lines\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"I\n\x13\x44\x65\x64uctStockResponse\x12\x32\n\x08\x64\x65\x64ucted\x18\x01 \x01(\x0b\x32 .shop.inventory.v1.StockDeducted\"(\n\x0eRestockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"B\n\x0fRestockResponse\x12/\n\trestocked\x18\x01 \x01(\x0b\x32\x1c.shop.inventory.v1.Restocked\"2\n\x0b\x44\x65\x64uctStock\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"\x11\n\x0fRestockDeducted\"\x12\n\x10\x43onfirmDeduction\"\xe9\x01\n\x07\x43ommand\x12,\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x1b.dockyard.v1.CommandContext\x12\x36\n\x0c\x64\x65\x64uct_stock\x18\x02 \x01(\x0b\x32\x1e.shop.inventory.v1.DeductStockH\x00\x12\x35\n\x07restock\x18\x03 \x01(\x0b\x32\".shop.inventory.v1.RestockDeductedH\x00\x12\x36\n\x07\x63onfirm\x18\x04 \x01(\x0b\x32#.shop.inventory.v1.ConfirmDeductionH\x00\x42\t\n\x07\x63ommand\"4\n\rStockDeducted\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"0\n\tRestocked\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"9\n\x12\x44\x65\x64uctionConfirmed\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"\x8e\x02\n\x06Result\x12:\n\x0estock_deducted\x18\x01 \x01(\x0b\x32 .shop.inventory.v1.StockDeductedH\x00\x12\x31\n\trestocked\x18\x02 \x01(\x0b\x32\x1c.shop.inventory.v1.RestockedH\x00\x12*\n\x08rejected\x18\x03 \x01(\x0b\x32\x16.dockyard.v1.RejectionH\x00\x12#\n\x05\x66\x61ult\x18\x04 \x01(\x0b\x32\x12.dockyard.v1.FaultH\x00\x12:\n\tconfirmed\x18\x05 \x01(\x0b\x32%.shop.inventory.v1.DeductionConfirmedH\x00\x42\x08\n\x06result\"k\n\x0e\x45xecuteRequest\x12,\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Command\x12\x16\n\x0e\x66irst_sequence\x18\x02 \x01(\x03\x12\x13\n\x0btraceparent\x18\x03 \x01(\t\"\x89\x01\n\x0f\x45xecuteResponse\x12*\n\x07results\x18\x01 \x03(\x0b\x32\x19.shop.inventory.v1.Result\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x1c\n\x14responded_at_unix_ms\x18\x03 \x01(\x03\x12\x19\n\x11pending_sequences\x18\x04 \x03(\x03\"C\n\x13\x45xecuteBatchRequest\x12,\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Command\"`\n\x14\x45xecuteBatchResponse\x12*\n\x07results\x18\x01 \x03(\x0b\x32\x19.shop.inventory.v1.Result\x12\x1c\n\x14responded_at_unix_ms\x18\x02 \x01(\x03\")\n\x0fGetTrailRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"5\n\x10GetTrailResponse\x12!\n\x05trail\x18\x01 \x01(\x0b\x32\x12.dockyard.v1.Trail2\xd2\x06\n\x10InventoryService\x12\x65\n\x0e\x43reateProducts\x12(.shop.inventory.v1.CreateProductsRequest\x1a).shop.inventory.v1.CreateProductsResponse\x12Y\n\nGetProduct\x12$.shop.inventory.v1.GetProductRequest\x1a%.shop.inventory.v1.GetProductResponse\x12_\n\x0cListProducts\x12&.shop.inventory.v1.ListProductsRequest\x1a\'.shop.inventory.v1.ListProductsResponse\x12_\n\x0cReceiveStock\x12&.shop.inventory.v1.ReceiveStockRequest\x1a\'.shop.inventory.v1.ReceiveStockResponse\x12\\\n\x0b\x44\x65\x64uctStock\x12%.shop.inventory.v1.DeductStockRequest\x1a&.shop.inventory.v1.DeductStockResponse\x12P\n\x07Restock\x12!.shop.inventory.v1.RestockRequest\x1a\".shop.inventory.v1.RestockResponse\x12S\n\x08GetTrail\x12\".shop.inventory.v1.GetTrailRequest\x1a#.shop.inventory.v1.GetTrailResponse\x12_\n\x0c\x45xecuteBatch\x12&.shop.inventory.v1.ExecuteBatchRequest\x1a\'.shop.inventory.v1.ExecuteBatchResponse\x12T\n\x07\x45xecute\x12!.shop.inventory.v1.ExecuteRequest\x1a\".shop.inventory.v1.ExecuteResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!shop/inventory/v1/inventory.proto\x12\x11shop.inventory.v1\x1a\x1bshop/kernel/v1/kernel.proto\"\x9f\x01\n\x07Product\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\x12\x10\n\x08reserved\x18\x05 \x01(\x03\x12\x0c\n\x04sold\x18\x06 \x01(\x03\x12\x10\n\x08received\x18\x07 \x01(\x03\x12\x10\n\x08revision\x18\x08 \x01(\x03\"^\n\nNewProduct\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\"a\n\x15\x43reateProductsRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12/\n\x08products\x18\x02 \x03(\x0b\x32\x1d.shop.inventory.v1.NewProduct\"F\n\x16\x43reateProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\" \n\x11GetProductRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\"A\n\x12GetProductResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"J\n\x13ListProductsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\x12\x0c\n\x04skus\x18\x03 \x03(\t\"]\n\x14ListProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"M\n\x13ReceiveStockRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x0b\n\x03sku\x18\x02 \x01(\t\x12\x10\n\x08quantity\x18\x03 \x01(\x03\"C\n\x14ReceiveStockResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"Q\n\x12\x44\x65\x64uctStockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12#\n\x05lines\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"I\n\x13\x44\x65\x64uctStockResponse\x12\x32\n\x08\x64\x65\x64ucted\x18\x01 \x01(\x0b\x32 .shop.inventory.v1.StockDeducted\"(\n\x0eRestockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"B\n\x0fRestockResponse\x12/\n\trestocked\x18\x01 \x01(\x0b\x32\x1c.shop.inventory.v1.Restocked\"2\n\x0b\x44\x65\x64uctStock\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"4\n\rStockDeducted\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"0\n\tRestocked\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line2\xc6\x04\n\x10InventoryService\x12\x65\n\x0e\x43reateProducts\x12(.shop.inventory.v1.CreateProductsRequest\x1a).shop.inventory.v1.CreateProductsResponse\x12Y\n\nGetProduct\x12$.shop.inventory.v1.GetProductRequest\x1a%.shop.inventory.v1.GetProductResponse\x12_\n\x0cListProducts\x12&.shop.inventory.v1.ListProductsRequest\x1a\'.shop.inventory.v1.ListProductsResponse\x12_\n\x0cReceiveStock\x12&.shop.inventory.v1.ReceiveStockRequest\x1a\'.shop.inventory.v1.ReceiveStockResponse\x12\\\n\x0b\x44\x65\x64uctStock\x12%.shop.inventory.v1.DeductStockRequest\x1a&.shop.inventory.v1.DeductStockResponse\x12P\n\x07Restock\x12!.shop.inventory.v1.RestockRequest\x1a\".shop.inventory.v1.RestockResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.inventory.v1.inventory_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PRODUCT']._serialized_start=117
-  _globals['_PRODUCT']._serialized_end=276
-  _globals['_NEWPRODUCT']._serialized_start=278
-  _globals['_NEWPRODUCT']._serialized_end=372
-  _globals['_CREATEPRODUCTSREQUEST']._serialized_start=374
-  _globals['_CREATEPRODUCTSREQUEST']._serialized_end=471
-  _globals['_CREATEPRODUCTSRESPONSE']._serialized_start=473
-  _globals['_CREATEPRODUCTSRESPONSE']._serialized_end=543
-  _globals['_GETPRODUCTREQUEST']._serialized_start=545
-  _globals['_GETPRODUCTREQUEST']._serialized_end=577
-  _globals['_GETPRODUCTRESPONSE']._serialized_start=579
-  _globals['_GETPRODUCTRESPONSE']._serialized_end=644
-  _globals['_LISTPRODUCTSREQUEST']._serialized_start=646
-  _globals['_LISTPRODUCTSREQUEST']._serialized_end=720
-  _globals['_LISTPRODUCTSRESPONSE']._serialized_start=722
-  _globals['_LISTPRODUCTSRESPONSE']._serialized_end=815
-  _globals['_RECEIVESTOCKREQUEST']._serialized_start=817
-  _globals['_RECEIVESTOCKREQUEST']._serialized_end=894
-  _globals['_RECEIVESTOCKRESPONSE']._serialized_start=896
-  _globals['_RECEIVESTOCKRESPONSE']._serialized_end=963
-  _globals['_DEDUCTSTOCKREQUEST']._serialized_start=965
-  _globals['_DEDUCTSTOCKREQUEST']._serialized_end=1046
-  _globals['_DEDUCTSTOCKRESPONSE']._serialized_start=1048
-  _globals['_DEDUCTSTOCKRESPONSE']._serialized_end=1121
-  _globals['_RESTOCKREQUEST']._serialized_start=1123
-  _globals['_RESTOCKREQUEST']._serialized_end=1163
-  _globals['_RESTOCKRESPONSE']._serialized_start=1165
-  _globals['_RESTOCKRESPONSE']._serialized_end=1231
-  _globals['_DEDUCTSTOCK']._serialized_start=1233
-  _globals['_DEDUCTSTOCK']._serialized_end=1283
-  _globals['_RESTOCKDEDUCTED']._serialized_start=1285
-  _globals['_RESTOCKDEDUCTED']._serialized_end=1302
-  _globals['_CONFIRMDEDUCTION']._serialized_start=1304
-  _globals['_CONFIRMDEDUCTION']._serialized_end=1322
-  _globals['_COMMAND']._serialized_start=1325
-  _globals['_COMMAND']._serialized_end=1558
-  _globals['_STOCKDEDUCTED']._serialized_start=1560
-  _globals['_STOCKDEDUCTED']._serialized_end=1612
-  _globals['_RESTOCKED']._serialized_start=1614
-  _globals['_RESTOCKED']._serialized_end=1662
-  _globals['_DEDUCTIONCONFIRMED']._serialized_start=1664
-  _globals['_DEDUCTIONCONFIRMED']._serialized_end=1721
-  _globals['_RESULT']._serialized_start=1724
-  _globals['_RESULT']._serialized_end=1994
-  _globals['_EXECUTEREQUEST']._serialized_start=1996
-  _globals['_EXECUTEREQUEST']._serialized_end=2103
-  _globals['_EXECUTERESPONSE']._serialized_start=2106
-  _globals['_EXECUTERESPONSE']._serialized_end=2243
-  _globals['_EXECUTEBATCHREQUEST']._serialized_start=2245
-  _globals['_EXECUTEBATCHREQUEST']._serialized_end=2312
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_start=2314
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_end=2410
-  _globals['_GETTRAILREQUEST']._serialized_start=2412
-  _globals['_GETTRAILREQUEST']._serialized_end=2453
-  _globals['_GETTRAILRESPONSE']._serialized_start=2455
-  _globals['_GETTRAILRESPONSE']._serialized_end=2508
-  _globals['_INVENTORYSERVICE']._serialized_start=2511
-  _globals['_INVENTORYSERVICE']._serialized_end=3361
+  _globals['_PRODUCT']._serialized_start=86
+  _globals['_PRODUCT']._serialized_end=245
+  _globals['_NEWPRODUCT']._serialized_start=247
+  _globals['_NEWPRODUCT']._serialized_end=341
+  _globals['_CREATEPRODUCTSREQUEST']._serialized_start=343
+  _globals['_CREATEPRODUCTSREQUEST']._serialized_end=440
+  _globals['_CREATEPRODUCTSRESPONSE']._serialized_start=442
+  _globals['_CREATEPRODUCTSRESPONSE']._serialized_end=512
+  _globals['_GETPRODUCTREQUEST']._serialized_start=514
+  _globals['_GETPRODUCTREQUEST']._serialized_end=546
+  _globals['_GETPRODUCTRESPONSE']._serialized_start=548
+  _globals['_GETPRODUCTRESPONSE']._serialized_end=613
+  _globals['_LISTPRODUCTSREQUEST']._serialized_start=615
+  _globals['_LISTPRODUCTSREQUEST']._serialized_end=689
+  _globals['_LISTPRODUCTSRESPONSE']._serialized_start=691
+  _globals['_LISTPRODUCTSRESPONSE']._serialized_end=784
+  _globals['_RECEIVESTOCKREQUEST']._serialized_start=786
+  _globals['_RECEIVESTOCKREQUEST']._serialized_end=863
+  _globals['_RECEIVESTOCKRESPONSE']._serialized_start=865
+  _globals['_RECEIVESTOCKRESPONSE']._serialized_end=932
+  _globals['_DEDUCTSTOCKREQUEST']._serialized_start=934
+  _globals['_DEDUCTSTOCKREQUEST']._serialized_end=1015
+  _globals['_DEDUCTSTOCKRESPONSE']._serialized_start=1017
+  _globals['_DEDUCTSTOCKRESPONSE']._serialized_end=1090
+  _globals['_RESTOCKREQUEST']._serialized_start=1092
+  _globals['_RESTOCKREQUEST']._serialized_end=1132
+  _globals['_RESTOCKRESPONSE']._serialized_start=1134
+  _globals['_RESTOCKRESPONSE']._serialized_end=1200
+  _globals['_DEDUCTSTOCK']._serialized_start=1202
+  _globals['_DEDUCTSTOCK']._serialized_end=1252
+  _globals['_STOCKDEDUCTED']._serialized_start=1254
+  _globals['_STOCKDEDUCTED']._serialized_end=1306
+  _globals['_RESTOCKED']._serialized_start=1308
+  _globals['_RESTOCKED']._serialized_end=1356
+  _globals['_INVENTORYSERVICE']._serialized_start=1359
+  _globals['_INVENTORYSERVICE']._serialized_end=1941
 # @@protoc_insertion_point(module_scope)

@@ -65,21 +65,6 @@ class InventoryServiceStub:
                 request_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.RestockRequest.SerializeToString,
                 response_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.RestockResponse.FromString,
                 _registered_method=True)
-        self.GetTrail = channel.unary_unary(
-                '/shop.inventory.v1.InventoryService/GetTrail',
-                request_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.GetTrailRequest.SerializeToString,
-                response_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.GetTrailResponse.FromString,
-                _registered_method=True)
-        self.ExecuteBatch = channel.unary_unary(
-                '/shop.inventory.v1.InventoryService/ExecuteBatch',
-                request_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteBatchRequest.SerializeToString,
-                response_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteBatchResponse.FromString,
-                _registered_method=True)
-        self.Execute = channel.stream_stream(
-                '/shop.inventory.v1.InventoryService/Execute',
-                request_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteRequest.SerializeToString,
-                response_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteResponse.FromString,
-                _registered_method=True)
 
 
 class InventoryServiceServicer:
@@ -128,27 +113,6 @@ class InventoryServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def GetTrail(self, request, context):
-        """Returns the inventory service's audit trail for a transaction.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def ExecuteBatch(self, request, context):
-        """Executes a coordinator's batch of commands and returns one result for each, in order.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def Execute(self, request_iterator, context):
-        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
 
 def add_InventoryServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -181,21 +145,6 @@ def add_InventoryServiceServicer_to_server(servicer, server):
                     servicer.Restock,
                     request_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.RestockRequest.FromString,
                     response_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.RestockResponse.SerializeToString,
-            ),
-            'GetTrail': grpc.unary_unary_rpc_method_handler(
-                    servicer.GetTrail,
-                    request_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.GetTrailRequest.FromString,
-                    response_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.GetTrailResponse.SerializeToString,
-            ),
-            'ExecuteBatch': grpc.unary_unary_rpc_method_handler(
-                    servicer.ExecuteBatch,
-                    request_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteBatchRequest.FromString,
-                    response_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteBatchResponse.SerializeToString,
-            ),
-            'Execute': grpc.stream_stream_rpc_method_handler(
-                    servicer.Execute,
-                    request_deserializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteRequest.FromString,
-                    response_serializer=shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -361,87 +310,6 @@ class InventoryService:
             '/shop.inventory.v1.InventoryService/Restock',
             shop_dot_inventory_dot_v1_dot_inventory__pb2.RestockRequest.SerializeToString,
             shop_dot_inventory_dot_v1_dot_inventory__pb2.RestockResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def GetTrail(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/shop.inventory.v1.InventoryService/GetTrail',
-            shop_dot_inventory_dot_v1_dot_inventory__pb2.GetTrailRequest.SerializeToString,
-            shop_dot_inventory_dot_v1_dot_inventory__pb2.GetTrailResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def ExecuteBatch(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/shop.inventory.v1.InventoryService/ExecuteBatch',
-            shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteBatchRequest.SerializeToString,
-            shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteBatchResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def Execute(request_iterator,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.stream_stream(
-            request_iterator,
-            target,
-            '/shop.inventory.v1.InventoryService/Execute',
-            shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteRequest.SerializeToString,
-            shop_dot_inventory_dot_v1_dot_inventory__pb2.ExecuteResponse.FromString,
             options,
             channel_credentials,
             insecure,

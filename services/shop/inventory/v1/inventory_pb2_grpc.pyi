@@ -45,12 +45,6 @@ class InventoryServiceStub:
     """Deducts stock for a transaction atomically: either all lines or none."""
     Restock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.RestockRequest, _inventory_pb2.RestockResponse]
     """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
-    GetTrail: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.GetTrailRequest, _inventory_pb2.GetTrailResponse]
-    """Returns the inventory service's audit trail for a transaction."""
-    ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.ExecuteBatchRequest, _inventory_pb2.ExecuteBatchResponse]
-    """Executes a coordinator's batch of commands and returns one result for each, in order."""
-    Execute: _grpc.StreamStreamMultiCallable[_inventory_pb2.ExecuteRequest, _inventory_pb2.ExecuteResponse]
-    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 @_typing.type_check_only
 class InventoryServiceAsyncStub(InventoryServiceStub):
@@ -69,12 +63,6 @@ class InventoryServiceAsyncStub(InventoryServiceStub):
     """Deducts stock for a transaction atomically: either all lines or none."""
     Restock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.RestockRequest, _inventory_pb2.RestockResponse]  # type: ignore[assignment]
     """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
-    GetTrail: _aio.UnaryUnaryMultiCallable[_inventory_pb2.GetTrailRequest, _inventory_pb2.GetTrailResponse]  # type: ignore[assignment]
-    """Returns the inventory service's audit trail for a transaction."""
-    ExecuteBatch: _aio.UnaryUnaryMultiCallable[_inventory_pb2.ExecuteBatchRequest, _inventory_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """Executes a coordinator's batch of commands and returns one result for each, in order."""
-    Execute: _aio.StreamStreamMultiCallable[_inventory_pb2.ExecuteRequest, _inventory_pb2.ExecuteResponse]  # type: ignore[assignment]
-    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages products, their prices and their stock."""
@@ -126,29 +114,5 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.RestockResponse, _abc.Awaitable[_inventory_pb2.RestockResponse]]:
         """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
-
-    @_abc_1.abstractmethod
-    def GetTrail(
-        self,
-        request: _inventory_pb2.GetTrailRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_inventory_pb2.GetTrailResponse, _abc.Awaitable[_inventory_pb2.GetTrailResponse]]:
-        """Returns the inventory service's audit trail for a transaction."""
-
-    @_abc_1.abstractmethod
-    def ExecuteBatch(
-        self,
-        request: _inventory_pb2.ExecuteBatchRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_inventory_pb2.ExecuteBatchResponse, _abc.Awaitable[_inventory_pb2.ExecuteBatchResponse]]:
-        """Executes a coordinator's batch of commands and returns one result for each, in order."""
-
-    @_abc_1.abstractmethod
-    def Execute(
-        self,
-        request_iterator: _MaybeAsyncIterator[_inventory_pb2.ExecuteRequest],
-        context: _ServicerContext,
-    ) -> _typing.Union[_abc.Iterator[_inventory_pb2.ExecuteResponse], _abc.AsyncIterator[_inventory_pb2.ExecuteResponse]]:
-        """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 def add_InventoryServiceServicer_to_server(servicer: InventoryServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -24,76 +24,53 @@ _sym_db = _symbol_database.Default()
 
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
-from dockyard.v1 import participant_pb2 as dockyard_dot_v1_dot_participant__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dshop/payment/v1/payment.proto\x12\x0fshop.payment.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\x1a\x1d\x64ockyard/v1/participant.proto\"S\n\x07\x41\x63\x63ount\x12\x12\n\naccount_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\x07\x63harged\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"\x82\x02\n\x07Payment\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12\x16\n\x0etransaction_id\x18\x02 \x01(\t\x12\x12\n\naccount_id\x18\x03 \x01(\t\x12%\n\x06\x61mount\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12.\n\x06status\x18\x05 \x01(\x0e\x32\x1e.shop.payment.v1.PaymentStatus\x12\x14\n\x0c\x64\x65\x63line_code\x18\x06 \x01(\t\x12\x1a\n\x12provider_reference\x18\x07 \x01(\t\x12.\n\ncreated_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xbb\x01\n\x07Posting\x12\x12\n\nposting_id\x18\x01 \x01(\x03\x12\x10\n\x08\x65ntry_id\x18\x02 \x01(\t\x12\x12\n\naccount_id\x18\x03 \x01(\t\x12%\n\x06\x61mount\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0c\n\x04memo\x18\x05 \x01(\t\x12\x12\n\npayment_id\x18\x06 \x01(\t\x12-\n\tposted_at\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"O\n\x12OpenAccountRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x12\n\naccount_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\"@\n\x13OpenAccountResponse\x12)\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Account\"\'\n\x11GetAccountRequest\x12\x12\n\naccount_id\x18\x01 \x01(\t\"?\n\x12GetAccountResponse\x12)\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Account\"P\n\x13ListPostingsRequest\x12\x12\n\naccount_id\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"[\n\x14ListPostingsResponse\x12*\n\x08postings\x18\x01 \x03(\x0b\x32\x18.shop.payment.v1.Posting\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\'\n\x11GetPaymentRequest\x12\x12\n\npayment_id\x18\x01 \x01(\t\"?\n\x12GetPaymentResponse\x12)\n\x07payment\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Payment\"v\n\rChargeRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x12\n\naccount_id\x18\x02 \x01(\t\x12%\n\x06\x61mount\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x12\n\ncard_token\x18\x04 \x01(\t\";\n\x0e\x43hargeResponse\x12)\n\x07\x63harged\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Charged\"\'\n\rRefundRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"=\n\x0eRefundResponse\x12+\n\x08refunded\x18\x01 \x01(\x0b\x32\x19.shop.payment.v1.Refunded\"g\n\nChargeCard\x12\x12\n\naccount_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0c\n\x04\x63\x61rd\x18\x04 \x01(\tJ\x04\x08\x03\x10\x04R\ncard_token\"\x0e\n\x0cRefundCharge\"\x0f\n\rCaptureCharge\"\xd5\x01\n\x07\x43ommand\x12,\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x1b.dockyard.v1.CommandContext\x12-\n\x06\x63harge\x18\x02 \x01(\x0b\x32\x1b.shop.payment.v1.ChargeCardH\x00\x12/\n\x06refund\x18\x03 \x01(\x0b\x32\x1d.shop.payment.v1.RefundChargeH\x00\x12\x31\n\x07\x63\x61pture\x18\x04 \x01(\x0b\x32\x1e.shop.payment.v1.CaptureChargeH\x00\x42\t\n\x07\x63ommand\"D\n\x07\x43harged\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"E\n\x08Refunded\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"E\n\x08\x43\x61ptured\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"\xee\x01\n\x06Result\x12+\n\x07\x63harged\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.ChargedH\x00\x12-\n\x08refunded\x18\x02 \x01(\x0b\x32\x19.shop.payment.v1.RefundedH\x00\x12*\n\x08rejected\x18\x03 \x01(\x0b\x32\x16.dockyard.v1.RejectionH\x00\x12#\n\x05\x66\x61ult\x18\x04 \x01(\x0b\x32\x12.dockyard.v1.FaultH\x00\x12-\n\x08\x63\x61ptured\x18\x05 \x01(\x0b\x32\x19.shop.payment.v1.CapturedH\x00\x42\x08\n\x06result\"i\n\x0e\x45xecuteRequest\x12*\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x18.shop.payment.v1.Command\x12\x16\n\x0e\x66irst_sequence\x18\x02 \x01(\x03\x12\x13\n\x0btraceparent\x18\x03 \x01(\t\"\x87\x01\n\x0f\x45xecuteResponse\x12(\n\x07results\x18\x01 \x03(\x0b\x32\x17.shop.payment.v1.Result\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x1c\n\x14responded_at_unix_ms\x18\x03 \x01(\x03\x12\x19\n\x11pending_sequences\x18\x04 \x03(\x03\"A\n\x13\x45xecuteBatchRequest\x12*\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x18.shop.payment.v1.Command\"^\n\x14\x45xecuteBatchResponse\x12(\n\x07results\x18\x01 \x03(\x0b\x32\x17.shop.payment.v1.Result\x12\x1c\n\x14responded_at_unix_ms\x18\x02 \x01(\x03\")\n\x0fGetTrailRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"5\n\x10GetTrailResponse\x12!\n\x05trail\x18\x01 \x01(\x0b\x32\x12.dockyard.v1.Trail*\xd4\x02\n\rPaymentStatus\x12\x1e\n\x1aPAYMENT_STATUS_UNSPECIFIED\x10\x00\x12\x1b\n\x17PAYMENT_STATUS_CHARGING\x10\x01\x12\x1a\n\x16PAYMENT_STATUS_CHARGED\x10\x02\x12\x1b\n\x17PAYMENT_STATUS_DECLINED\x10\x03\x12\x1c\n\x18PAYMENT_STATUS_REFUNDING\x10\x04\x12\x1b\n\x17PAYMENT_STATUS_REFUNDED\x10\x05\x12\x1e\n\x1aPAYMENT_STATUS_AUTHORISING\x10\x06\x12\x1d\n\x19PAYMENT_STATUS_AUTHORISED\x10\x07\x12\x1c\n\x18PAYMENT_STATUS_CAPTURING\x10\x08\x12\x1a\n\x16PAYMENT_STATUS_VOIDING\x10\t\x12\x19\n\x15PAYMENT_STATUS_VOIDED\x10\n2\x8b\x06\n\x0ePaymentService\x12X\n\x0bOpenAccount\x12#.shop.payment.v1.OpenAccountRequest\x1a$.shop.payment.v1.OpenAccountResponse\x12U\n\nGetAccount\x12\".shop.payment.v1.GetAccountRequest\x1a#.shop.payment.v1.GetAccountResponse\x12[\n\x0cListPostings\x12$.shop.payment.v1.ListPostingsRequest\x1a%.shop.payment.v1.ListPostingsResponse\x12U\n\nGetPayment\x12\".shop.payment.v1.GetPaymentRequest\x1a#.shop.payment.v1.GetPaymentResponse\x12I\n\x06\x43harge\x12\x1e.shop.payment.v1.ChargeRequest\x1a\x1f.shop.payment.v1.ChargeResponse\x12I\n\x06Refund\x12\x1e.shop.payment.v1.RefundRequest\x1a\x1f.shop.payment.v1.RefundResponse\x12O\n\x08GetTrail\x12 .shop.payment.v1.GetTrailRequest\x1a!.shop.payment.v1.GetTrailResponse\x12[\n\x0c\x45xecuteBatch\x12$.shop.payment.v1.ExecuteBatchRequest\x1a%.shop.payment.v1.ExecuteBatchResponse\x12P\n\x07\x45xecute\x12\x1f.shop.payment.v1.ExecuteRequest\x1a .shop.payment.v1.ExecuteResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dshop/payment/v1/payment.proto\x12\x0fshop.payment.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"S\n\x07\x41\x63\x63ount\x12\x12\n\naccount_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12&\n\x07\x63harged\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"\x82\x02\n\x07Payment\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12\x16\n\x0etransaction_id\x18\x02 \x01(\t\x12\x12\n\naccount_id\x18\x03 \x01(\t\x12%\n\x06\x61mount\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12.\n\x06status\x18\x05 \x01(\x0e\x32\x1e.shop.payment.v1.PaymentStatus\x12\x14\n\x0c\x64\x65\x63line_code\x18\x06 \x01(\t\x12\x1a\n\x12provider_reference\x18\x07 \x01(\t\x12.\n\ncreated_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xbb\x01\n\x07Posting\x12\x12\n\nposting_id\x18\x01 \x01(\x03\x12\x10\n\x08\x65ntry_id\x18\x02 \x01(\t\x12\x12\n\naccount_id\x18\x03 \x01(\t\x12%\n\x06\x61mount\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0c\n\x04memo\x18\x05 \x01(\t\x12\x12\n\npayment_id\x18\x06 \x01(\t\x12-\n\tposted_at\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"O\n\x12OpenAccountRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x12\n\naccount_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\"@\n\x13OpenAccountResponse\x12)\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Account\"\'\n\x11GetAccountRequest\x12\x12\n\naccount_id\x18\x01 \x01(\t\"?\n\x12GetAccountResponse\x12)\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Account\"P\n\x13ListPostingsRequest\x12\x12\n\naccount_id\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"[\n\x14ListPostingsResponse\x12*\n\x08postings\x18\x01 \x03(\x0b\x32\x18.shop.payment.v1.Posting\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\'\n\x11GetPaymentRequest\x12\x12\n\npayment_id\x18\x01 \x01(\t\"?\n\x12GetPaymentResponse\x12)\n\x07payment\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Payment\"v\n\rChargeRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x12\n\naccount_id\x18\x02 \x01(\t\x12%\n\x06\x61mount\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x12\n\ncard_token\x18\x04 \x01(\t\";\n\x0e\x43hargeResponse\x12)\n\x07\x63harged\x18\x01 \x01(\x0b\x32\x18.shop.payment.v1.Charged\"\'\n\rRefundRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"=\n\x0eRefundResponse\x12+\n\x08refunded\x18\x01 \x01(\x0b\x32\x19.shop.payment.v1.Refunded\"g\n\nChargeCard\x12\x12\n\naccount_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0c\n\x04\x63\x61rd\x18\x04 \x01(\tJ\x04\x08\x03\x10\x04R\ncard_token\"D\n\x07\x43harged\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"E\n\x08Refunded\x12\x12\n\npayment_id\x18\x01 \x01(\t\x12%\n\x06\x61mount\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money*\xd4\x02\n\rPaymentStatus\x12\x1e\n\x1aPAYMENT_STATUS_UNSPECIFIED\x10\x00\x12\x1b\n\x17PAYMENT_STATUS_CHARGING\x10\x01\x12\x1a\n\x16PAYMENT_STATUS_CHARGED\x10\x02\x12\x1b\n\x17PAYMENT_STATUS_DECLINED\x10\x03\x12\x1c\n\x18PAYMENT_STATUS_REFUNDING\x10\x04\x12\x1b\n\x17PAYMENT_STATUS_REFUNDED\x10\x05\x12\x1e\n\x1aPAYMENT_STATUS_AUTHORISING\x10\x06\x12\x1d\n\x19PAYMENT_STATUS_AUTHORISED\x10\x07\x12\x1c\n\x18PAYMENT_STATUS_CAPTURING\x10\x08\x12\x1a\n\x16PAYMENT_STATUS_VOIDING\x10\t\x12\x19\n\x15PAYMENT_STATUS_VOIDED\x10\n2\x8b\x04\n\x0ePaymentService\x12X\n\x0bOpenAccount\x12#.shop.payment.v1.OpenAccountRequest\x1a$.shop.payment.v1.OpenAccountResponse\x12U\n\nGetAccount\x12\".shop.payment.v1.GetAccountRequest\x1a#.shop.payment.v1.GetAccountResponse\x12[\n\x0cListPostings\x12$.shop.payment.v1.ListPostingsRequest\x1a%.shop.payment.v1.ListPostingsResponse\x12U\n\nGetPayment\x12\".shop.payment.v1.GetPaymentRequest\x1a#.shop.payment.v1.GetPaymentResponse\x12I\n\x06\x43harge\x12\x1e.shop.payment.v1.ChargeRequest\x1a\x1f.shop.payment.v1.ChargeResponse\x12I\n\x06Refund\x12\x1e.shop.payment.v1.RefundRequest\x1a\x1f.shop.payment.v1.RefundResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.payment.v1.payment_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PAYMENTSTATUS']._serialized_start=2812
-  _globals['_PAYMENTSTATUS']._serialized_end=3152
-  _globals['_ACCOUNT']._serialized_start=143
-  _globals['_ACCOUNT']._serialized_end=226
-  _globals['_PAYMENT']._serialized_start=229
-  _globals['_PAYMENT']._serialized_end=487
-  _globals['_POSTING']._serialized_start=490
-  _globals['_POSTING']._serialized_end=677
-  _globals['_OPENACCOUNTREQUEST']._serialized_start=679
-  _globals['_OPENACCOUNTREQUEST']._serialized_end=758
-  _globals['_OPENACCOUNTRESPONSE']._serialized_start=760
-  _globals['_OPENACCOUNTRESPONSE']._serialized_end=824
-  _globals['_GETACCOUNTREQUEST']._serialized_start=826
-  _globals['_GETACCOUNTREQUEST']._serialized_end=865
-  _globals['_GETACCOUNTRESPONSE']._serialized_start=867
-  _globals['_GETACCOUNTRESPONSE']._serialized_end=930
-  _globals['_LISTPOSTINGSREQUEST']._serialized_start=932
-  _globals['_LISTPOSTINGSREQUEST']._serialized_end=1012
-  _globals['_LISTPOSTINGSRESPONSE']._serialized_start=1014
-  _globals['_LISTPOSTINGSRESPONSE']._serialized_end=1105
-  _globals['_GETPAYMENTREQUEST']._serialized_start=1107
-  _globals['_GETPAYMENTREQUEST']._serialized_end=1146
-  _globals['_GETPAYMENTRESPONSE']._serialized_start=1148
-  _globals['_GETPAYMENTRESPONSE']._serialized_end=1211
-  _globals['_CHARGEREQUEST']._serialized_start=1213
-  _globals['_CHARGEREQUEST']._serialized_end=1331
-  _globals['_CHARGERESPONSE']._serialized_start=1333
-  _globals['_CHARGERESPONSE']._serialized_end=1392
-  _globals['_REFUNDREQUEST']._serialized_start=1394
-  _globals['_REFUNDREQUEST']._serialized_end=1433
-  _globals['_REFUNDRESPONSE']._serialized_start=1435
-  _globals['_REFUNDRESPONSE']._serialized_end=1496
-  _globals['_CHARGECARD']._serialized_start=1498
-  _globals['_CHARGECARD']._serialized_end=1601
-  _globals['_REFUNDCHARGE']._serialized_start=1603
-  _globals['_REFUNDCHARGE']._serialized_end=1617
-  _globals['_CAPTURECHARGE']._serialized_start=1619
-  _globals['_CAPTURECHARGE']._serialized_end=1634
-  _globals['_COMMAND']._serialized_start=1637
-  _globals['_COMMAND']._serialized_end=1850
-  _globals['_CHARGED']._serialized_start=1852
-  _globals['_CHARGED']._serialized_end=1920
-  _globals['_REFUNDED']._serialized_start=1922
-  _globals['_REFUNDED']._serialized_end=1991
-  _globals['_CAPTURED']._serialized_start=1993
-  _globals['_CAPTURED']._serialized_end=2062
-  _globals['_RESULT']._serialized_start=2065
-  _globals['_RESULT']._serialized_end=2303
-  _globals['_EXECUTEREQUEST']._serialized_start=2305
-  _globals['_EXECUTEREQUEST']._serialized_end=2410
-  _globals['_EXECUTERESPONSE']._serialized_start=2413
-  _globals['_EXECUTERESPONSE']._serialized_end=2548
-  _globals['_EXECUTEBATCHREQUEST']._serialized_start=2550
-  _globals['_EXECUTEBATCHREQUEST']._serialized_end=2615
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_start=2617
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_end=2711
-  _globals['_GETTRAILREQUEST']._serialized_start=2713
-  _globals['_GETTRAILREQUEST']._serialized_end=2754
-  _globals['_GETTRAILRESPONSE']._serialized_start=2756
-  _globals['_GETTRAILRESPONSE']._serialized_end=2809
-  _globals['_PAYMENTSERVICE']._serialized_start=3155
-  _globals['_PAYMENTSERVICE']._serialized_end=3934
+  _globals['_PAYMENTSTATUS']._serialized_start=1714
+  _globals['_PAYMENTSTATUS']._serialized_end=2054
+  _globals['_ACCOUNT']._serialized_start=112
+  _globals['_ACCOUNT']._serialized_end=195
+  _globals['_PAYMENT']._serialized_start=198
+  _globals['_PAYMENT']._serialized_end=456
+  _globals['_POSTING']._serialized_start=459
+  _globals['_POSTING']._serialized_end=646
+  _globals['_OPENACCOUNTREQUEST']._serialized_start=648
+  _globals['_OPENACCOUNTREQUEST']._serialized_end=727
+  _globals['_OPENACCOUNTRESPONSE']._serialized_start=729
+  _globals['_OPENACCOUNTRESPONSE']._serialized_end=793
+  _globals['_GETACCOUNTREQUEST']._serialized_start=795
+  _globals['_GETACCOUNTREQUEST']._serialized_end=834
+  _globals['_GETACCOUNTRESPONSE']._serialized_start=836
+  _globals['_GETACCOUNTRESPONSE']._serialized_end=899
+  _globals['_LISTPOSTINGSREQUEST']._serialized_start=901
+  _globals['_LISTPOSTINGSREQUEST']._serialized_end=981
+  _globals['_LISTPOSTINGSRESPONSE']._serialized_start=983
+  _globals['_LISTPOSTINGSRESPONSE']._serialized_end=1074
+  _globals['_GETPAYMENTREQUEST']._serialized_start=1076
+  _globals['_GETPAYMENTREQUEST']._serialized_end=1115
+  _globals['_GETPAYMENTRESPONSE']._serialized_start=1117
+  _globals['_GETPAYMENTRESPONSE']._serialized_end=1180
+  _globals['_CHARGEREQUEST']._serialized_start=1182
+  _globals['_CHARGEREQUEST']._serialized_end=1300
+  _globals['_CHARGERESPONSE']._serialized_start=1302
+  _globals['_CHARGERESPONSE']._serialized_end=1361
+  _globals['_REFUNDREQUEST']._serialized_start=1363
+  _globals['_REFUNDREQUEST']._serialized_end=1402
+  _globals['_REFUNDRESPONSE']._serialized_start=1404
+  _globals['_REFUNDRESPONSE']._serialized_end=1465
+  _globals['_CHARGECARD']._serialized_start=1467
+  _globals['_CHARGECARD']._serialized_end=1570
+  _globals['_CHARGED']._serialized_start=1572
+  _globals['_CHARGED']._serialized_end=1640
+  _globals['_REFUNDED']._serialized_start=1642
+  _globals['_REFUNDED']._serialized_end=1711
+  _globals['_PAYMENTSERVICE']._serialized_start=2057
+  _globals['_PAYMENTSERVICE']._serialized_end=2580
 # @@protoc_insertion_point(module_scope)

@@ -65,21 +65,6 @@ class PaymentServiceStub:
                 request_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.RefundRequest.SerializeToString,
                 response_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.RefundResponse.FromString,
                 _registered_method=True)
-        self.GetTrail = channel.unary_unary(
-                '/shop.payment.v1.PaymentService/GetTrail',
-                request_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.GetTrailRequest.SerializeToString,
-                response_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.GetTrailResponse.FromString,
-                _registered_method=True)
-        self.ExecuteBatch = channel.unary_unary(
-                '/shop.payment.v1.PaymentService/ExecuteBatch',
-                request_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteBatchRequest.SerializeToString,
-                response_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteBatchResponse.FromString,
-                _registered_method=True)
-        self.Execute = channel.stream_stream(
-                '/shop.payment.v1.PaymentService/Execute',
-                request_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteRequest.SerializeToString,
-                response_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteResponse.FromString,
-                _registered_method=True)
 
 
 class PaymentServiceServicer:
@@ -128,28 +113,6 @@ class PaymentServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def GetTrail(self, request, context):
-        """Returns the payment service's audit trail for a transaction.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def ExecuteBatch(self, request, context):
-        """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
-        slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def Execute(self, request_iterator, context):
-        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
 
 def add_PaymentServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -182,21 +145,6 @@ def add_PaymentServiceServicer_to_server(servicer, server):
                     servicer.Refund,
                     request_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.RefundRequest.FromString,
                     response_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.RefundResponse.SerializeToString,
-            ),
-            'GetTrail': grpc.unary_unary_rpc_method_handler(
-                    servicer.GetTrail,
-                    request_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.GetTrailRequest.FromString,
-                    response_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.GetTrailResponse.SerializeToString,
-            ),
-            'ExecuteBatch': grpc.unary_unary_rpc_method_handler(
-                    servicer.ExecuteBatch,
-                    request_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteBatchRequest.FromString,
-                    response_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteBatchResponse.SerializeToString,
-            ),
-            'Execute': grpc.stream_stream_rpc_method_handler(
-                    servicer.Execute,
-                    request_deserializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteRequest.FromString,
-                    response_serializer=shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -362,87 +310,6 @@ class PaymentService:
             '/shop.payment.v1.PaymentService/Refund',
             shop_dot_payment_dot_v1_dot_payment__pb2.RefundRequest.SerializeToString,
             shop_dot_payment_dot_v1_dot_payment__pb2.RefundResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def GetTrail(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/shop.payment.v1.PaymentService/GetTrail',
-            shop_dot_payment_dot_v1_dot_payment__pb2.GetTrailRequest.SerializeToString,
-            shop_dot_payment_dot_v1_dot_payment__pb2.GetTrailResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def ExecuteBatch(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/shop.payment.v1.PaymentService/ExecuteBatch',
-            shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteBatchRequest.SerializeToString,
-            shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteBatchResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def Execute(request_iterator,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.stream_stream(
-            request_iterator,
-            target,
-            '/shop.payment.v1.PaymentService/Execute',
-            shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteRequest.SerializeToString,
-            shop_dot_payment_dot_v1_dot_payment__pb2.ExecuteResponse.FromString,
             options,
             channel_credentials,
             insecure,

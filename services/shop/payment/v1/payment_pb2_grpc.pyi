@@ -45,14 +45,6 @@ class PaymentServiceStub:
     """Charges a card for a transaction, at most once."""
     Refund: _grpc.UnaryUnaryMultiCallable[_payment_pb2.RefundRequest, _payment_pb2.RefundResponse]
     """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
-    GetTrail: _grpc.UnaryUnaryMultiCallable[_payment_pb2.GetTrailRequest, _payment_pb2.GetTrailResponse]
-    """Returns the payment service's audit trail for a transaction."""
-    ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_payment_pb2.ExecuteBatchRequest, _payment_pb2.ExecuteBatchResponse]
-    """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
-    slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
-    """
-    Execute: _grpc.StreamStreamMultiCallable[_payment_pb2.ExecuteRequest, _payment_pb2.ExecuteResponse]
-    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 @_typing.type_check_only
 class PaymentServiceAsyncStub(PaymentServiceStub):
@@ -71,14 +63,6 @@ class PaymentServiceAsyncStub(PaymentServiceStub):
     """Charges a card for a transaction, at most once."""
     Refund: _aio.UnaryUnaryMultiCallable[_payment_pb2.RefundRequest, _payment_pb2.RefundResponse]  # type: ignore[assignment]
     """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
-    GetTrail: _aio.UnaryUnaryMultiCallable[_payment_pb2.GetTrailRequest, _payment_pb2.GetTrailResponse]  # type: ignore[assignment]
-    """Returns the payment service's audit trail for a transaction."""
-    ExecuteBatch: _aio.UnaryUnaryMultiCallable[_payment_pb2.ExecuteBatchRequest, _payment_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
-    slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
-    """
-    Execute: _aio.StreamStreamMultiCallable[_payment_pb2.ExecuteRequest, _payment_pb2.ExecuteResponse]  # type: ignore[assignment]
-    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages accounts, payments and their double-entry ledger."""
@@ -130,31 +114,5 @@ class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_payment_pb2.RefundResponse, _abc.Awaitable[_payment_pb2.RefundResponse]]:
         """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
-
-    @_abc_1.abstractmethod
-    def GetTrail(
-        self,
-        request: _payment_pb2.GetTrailRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_payment_pb2.GetTrailResponse, _abc.Awaitable[_payment_pb2.GetTrailResponse]]:
-        """Returns the payment service's audit trail for a transaction."""
-
-    @_abc_1.abstractmethod
-    def ExecuteBatch(
-        self,
-        request: _payment_pb2.ExecuteBatchRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_payment_pb2.ExecuteBatchResponse, _abc.Awaitable[_payment_pb2.ExecuteBatchResponse]]:
-        """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
-        slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
-        """
-
-    @_abc_1.abstractmethod
-    def Execute(
-        self,
-        request_iterator: _MaybeAsyncIterator[_payment_pb2.ExecuteRequest],
-        context: _ServicerContext,
-    ) -> _typing.Union[_abc.Iterator[_payment_pb2.ExecuteResponse], _abc.AsyncIterator[_payment_pb2.ExecuteResponse]]:
-        """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 def add_PaymentServiceServicer_to_server(servicer: PaymentServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

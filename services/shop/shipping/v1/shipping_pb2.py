@@ -24,76 +24,53 @@ _sym_db = _symbol_database.Default()
 
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
-from dockyard.v1 import participant_pb2 as dockyard_dot_v1_dot_participant__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fshop/shipping/v1/shipping.proto\x12\x10shop.shipping.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\x1a\x1d\x64ockyard/v1/participant.proto\"5\n\x0cZoneCapacity\x12\x0c\n\x04zone\x18\x01 \x01(\t\x12\x17\n\x0fparcels_per_day\x18\x02 \x01(\x05\"Z\n\x07\x43\x61rrier\x12\x12\n\ncarrier_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12-\n\x05zones\x18\x03 \x03(\x0b\x32\x1e.shop.shipping.v1.ZoneCapacity\"\xdc\x01\n\x08Shipment\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x16\n\x0etransaction_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x11\n\tship_date\x18\x05 \x01(\t\x12\x30\n\x06status\x18\x06 \x01(\x0e\x32 .shop.shipping.v1.ShipmentStatus\x12\r\n\x05label\x18\x07 \x01(\t\x12-\n\tbooked_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"[\n\x14\x43reateCarrierRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12*\n\x07\x63\x61rrier\x18\x02 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"C\n\x15\x43reateCarrierResponse\x12*\n\x07\x63\x61rrier\x18\x01 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"<\n\x13ListCarriersRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\\\n\x14ListCarriersResponse\x12+\n\x08\x63\x61rriers\x18\x01 \x03(\x0b\x32\x19.shop.shipping.v1.Carrier\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\")\n\x12GetShipmentRequest\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\"C\n\x13GetShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"h\n\x13\x42ookShipmentRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12(\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x03 \x01(\x05\"H\n\x14\x42ookShipmentResponse\x12\x30\n\x06\x62ooked\x18\x01 \x01(\x0b\x32 .shop.shipping.v1.ShipmentBooked\".\n\x14\x43\x61ncelBookingRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"N\n\x15\x43\x61ncelBookingResponse\x12\x35\n\tcancelled\x18\x01 \x01(\x0b\x32\".shop.shipping.v1.BookingCancelled\"G\n\x17\x44ispatchShipmentRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\"H\n\x18\x44ispatchShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"I\n\x0c\x42ookShipment\x12(\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x02 \x01(\x05\"\x08\n\x06\x43\x61ncel\"\x10\n\x0e\x43onfirmBooking\"\xd3\x01\n\x07\x43ommand\x12,\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x1b.dockyard.v1.CommandContext\x12.\n\x04\x62ook\x18\x02 \x01(\x0b\x32\x1e.shop.shipping.v1.BookShipmentH\x00\x12*\n\x06\x63\x61ncel\x18\x03 \x01(\x0b\x32\x18.shop.shipping.v1.CancelH\x00\x12\x33\n\x07\x63onfirm\x18\x04 \x01(\x0b\x32 .shop.shipping.v1.ConfirmBookingH\x00\x42\t\n\x07\x63ommand\"L\n\x0eShipmentBooked\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x12\n\ncarrier_id\x18\x02 \x01(\t\x12\x11\n\tship_date\x18\x03 \x01(\t\"\'\n\x10\x42ookingCancelled\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\"\'\n\x10\x42ookingConfirmed\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\"\x89\x02\n\x06Result\x12\x32\n\x06\x62ooked\x18\x01 \x01(\x0b\x32 .shop.shipping.v1.ShipmentBookedH\x00\x12\x37\n\tcancelled\x18\x02 \x01(\x0b\x32\".shop.shipping.v1.BookingCancelledH\x00\x12*\n\x08rejected\x18\x03 \x01(\x0b\x32\x16.dockyard.v1.RejectionH\x00\x12#\n\x05\x66\x61ult\x18\x04 \x01(\x0b\x32\x12.dockyard.v1.FaultH\x00\x12\x37\n\tconfirmed\x18\x05 \x01(\x0b\x32\".shop.shipping.v1.BookingConfirmedH\x00\x42\x08\n\x06result\"j\n\x0e\x45xecuteRequest\x12+\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x19.shop.shipping.v1.Command\x12\x16\n\x0e\x66irst_sequence\x18\x02 \x01(\x03\x12\x13\n\x0btraceparent\x18\x03 \x01(\t\"\x88\x01\n\x0f\x45xecuteResponse\x12)\n\x07results\x18\x01 \x03(\x0b\x32\x18.shop.shipping.v1.Result\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x1c\n\x14responded_at_unix_ms\x18\x03 \x01(\x03\x12\x19\n\x11pending_sequences\x18\x04 \x03(\x03\"B\n\x13\x45xecuteBatchRequest\x12+\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x19.shop.shipping.v1.Command\"_\n\x14\x45xecuteBatchResponse\x12)\n\x07results\x18\x01 \x03(\x0b\x32\x18.shop.shipping.v1.Result\x12\x1c\n\x14responded_at_unix_ms\x18\x02 \x01(\x03\")\n\x0fGetTrailRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"5\n\x10GetTrailResponse\x12!\n\x05trail\x18\x01 \x01(\x0b\x32\x12.dockyard.v1.Trail*\xaa\x01\n\x0eShipmentStatus\x12\x1f\n\x1bSHIPMENT_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n\x16SHIPMENT_STATUS_BOOKED\x10\x01\x12\x1c\n\x18SHIPMENT_STATUS_RELEASED\x10\x02\x12\x1e\n\x1aSHIPMENT_STATUS_DISPATCHED\x10\x03\x12\x1d\n\x19SHIPMENT_STATUS_CANCELLED\x10\x04\x32\xe0\x06\n\x0fShippingService\x12`\n\rCreateCarrier\x12&.shop.shipping.v1.CreateCarrierRequest\x1a\'.shop.shipping.v1.CreateCarrierResponse\x12]\n\x0cListCarriers\x12%.shop.shipping.v1.ListCarriersRequest\x1a&.shop.shipping.v1.ListCarriersResponse\x12Z\n\x0bGetShipment\x12$.shop.shipping.v1.GetShipmentRequest\x1a%.shop.shipping.v1.GetShipmentResponse\x12]\n\x0c\x42ookShipment\x12%.shop.shipping.v1.BookShipmentRequest\x1a&.shop.shipping.v1.BookShipmentResponse\x12`\n\rCancelBooking\x12&.shop.shipping.v1.CancelBookingRequest\x1a\'.shop.shipping.v1.CancelBookingResponse\x12i\n\x10\x44ispatchShipment\x12).shop.shipping.v1.DispatchShipmentRequest\x1a*.shop.shipping.v1.DispatchShipmentResponse\x12Q\n\x08GetTrail\x12!.shop.shipping.v1.GetTrailRequest\x1a\".shop.shipping.v1.GetTrailResponse\x12]\n\x0c\x45xecuteBatch\x12%.shop.shipping.v1.ExecuteBatchRequest\x1a&.shop.shipping.v1.ExecuteBatchResponse\x12R\n\x07\x45xecute\x12 .shop.shipping.v1.ExecuteRequest\x1a!.shop.shipping.v1.ExecuteResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fshop/shipping/v1/shipping.proto\x12\x10shop.shipping.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"5\n\x0cZoneCapacity\x12\x0c\n\x04zone\x18\x01 \x01(\t\x12\x17\n\x0fparcels_per_day\x18\x02 \x01(\x05\"Z\n\x07\x43\x61rrier\x12\x12\n\ncarrier_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12-\n\x05zones\x18\x03 \x03(\x0b\x32\x1e.shop.shipping.v1.ZoneCapacity\"\xdc\x01\n\x08Shipment\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x16\n\x0etransaction_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x11\n\tship_date\x18\x05 \x01(\t\x12\x30\n\x06status\x18\x06 \x01(\x0e\x32 .shop.shipping.v1.ShipmentStatus\x12\r\n\x05label\x18\x07 \x01(\t\x12-\n\tbooked_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"[\n\x14\x43reateCarrierRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12*\n\x07\x63\x61rrier\x18\x02 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"C\n\x15\x43reateCarrierResponse\x12*\n\x07\x63\x61rrier\x18\x01 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"<\n\x13ListCarriersRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\\\n\x14ListCarriersResponse\x12+\n\x08\x63\x61rriers\x18\x01 \x03(\x0b\x32\x19.shop.shipping.v1.Carrier\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\")\n\x12GetShipmentRequest\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\"C\n\x13GetShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"h\n\x13\x42ookShipmentRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12(\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x03 \x01(\x05\"H\n\x14\x42ookShipmentResponse\x12\x30\n\x06\x62ooked\x18\x01 \x01(\x0b\x32 .shop.shipping.v1.ShipmentBooked\".\n\x14\x43\x61ncelBookingRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"N\n\x15\x43\x61ncelBookingResponse\x12\x35\n\tcancelled\x18\x01 \x01(\x0b\x32\".shop.shipping.v1.BookingCancelled\"G\n\x17\x44ispatchShipmentRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\"H\n\x18\x44ispatchShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"I\n\x0c\x42ookShipment\x12(\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x02 \x01(\x05\"L\n\x0eShipmentBooked\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x12\n\ncarrier_id\x18\x02 \x01(\t\x12\x11\n\tship_date\x18\x03 \x01(\t\"\'\n\x10\x42ookingCancelled\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t*\xaa\x01\n\x0eShipmentStatus\x12\x1f\n\x1bSHIPMENT_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n\x16SHIPMENT_STATUS_BOOKED\x10\x01\x12\x1c\n\x18SHIPMENT_STATUS_RELEASED\x10\x02\x12\x1e\n\x1aSHIPMENT_STATUS_DISPATCHED\x10\x03\x12\x1d\n\x19SHIPMENT_STATUS_CANCELLED\x10\x04\x32\xda\x04\n\x0fShippingService\x12`\n\rCreateCarrier\x12&.shop.shipping.v1.CreateCarrierRequest\x1a\'.shop.shipping.v1.CreateCarrierResponse\x12]\n\x0cListCarriers\x12%.shop.shipping.v1.ListCarriersRequest\x1a&.shop.shipping.v1.ListCarriersResponse\x12Z\n\x0bGetShipment\x12$.shop.shipping.v1.GetShipmentRequest\x1a%.shop.shipping.v1.GetShipmentResponse\x12]\n\x0c\x42ookShipment\x12%.shop.shipping.v1.BookShipmentRequest\x1a&.shop.shipping.v1.BookShipmentResponse\x12`\n\rCancelBooking\x12&.shop.shipping.v1.CancelBookingRequest\x1a\'.shop.shipping.v1.CancelBookingResponse\x12i\n\x10\x44ispatchShipment\x12).shop.shipping.v1.DispatchShipmentRequest\x1a*.shop.shipping.v1.DispatchShipmentResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.shipping.v1.shipping_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SHIPMENTSTATUS']._serialized_start=2657
-  _globals['_SHIPMENTSTATUS']._serialized_end=2827
-  _globals['_ZONECAPACITY']._serialized_start=146
-  _globals['_ZONECAPACITY']._serialized_end=199
-  _globals['_CARRIER']._serialized_start=201
-  _globals['_CARRIER']._serialized_end=291
-  _globals['_SHIPMENT']._serialized_start=294
-  _globals['_SHIPMENT']._serialized_end=514
-  _globals['_CREATECARRIERREQUEST']._serialized_start=516
-  _globals['_CREATECARRIERREQUEST']._serialized_end=607
-  _globals['_CREATECARRIERRESPONSE']._serialized_start=609
-  _globals['_CREATECARRIERRESPONSE']._serialized_end=676
-  _globals['_LISTCARRIERSREQUEST']._serialized_start=678
-  _globals['_LISTCARRIERSREQUEST']._serialized_end=738
-  _globals['_LISTCARRIERSRESPONSE']._serialized_start=740
-  _globals['_LISTCARRIERSRESPONSE']._serialized_end=832
-  _globals['_GETSHIPMENTREQUEST']._serialized_start=834
-  _globals['_GETSHIPMENTREQUEST']._serialized_end=875
-  _globals['_GETSHIPMENTRESPONSE']._serialized_start=877
-  _globals['_GETSHIPMENTRESPONSE']._serialized_end=944
-  _globals['_BOOKSHIPMENTREQUEST']._serialized_start=946
-  _globals['_BOOKSHIPMENTREQUEST']._serialized_end=1050
-  _globals['_BOOKSHIPMENTRESPONSE']._serialized_start=1052
-  _globals['_BOOKSHIPMENTRESPONSE']._serialized_end=1124
-  _globals['_CANCELBOOKINGREQUEST']._serialized_start=1126
-  _globals['_CANCELBOOKINGREQUEST']._serialized_end=1172
-  _globals['_CANCELBOOKINGRESPONSE']._serialized_start=1174
-  _globals['_CANCELBOOKINGRESPONSE']._serialized_end=1252
-  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_start=1254
-  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_end=1325
-  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_start=1327
-  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_end=1399
-  _globals['_BOOKSHIPMENT']._serialized_start=1401
-  _globals['_BOOKSHIPMENT']._serialized_end=1474
-  _globals['_CANCEL']._serialized_start=1476
-  _globals['_CANCEL']._serialized_end=1484
-  _globals['_CONFIRMBOOKING']._serialized_start=1486
-  _globals['_CONFIRMBOOKING']._serialized_end=1502
-  _globals['_COMMAND']._serialized_start=1505
-  _globals['_COMMAND']._serialized_end=1716
-  _globals['_SHIPMENTBOOKED']._serialized_start=1718
-  _globals['_SHIPMENTBOOKED']._serialized_end=1794
-  _globals['_BOOKINGCANCELLED']._serialized_start=1796
-  _globals['_BOOKINGCANCELLED']._serialized_end=1835
-  _globals['_BOOKINGCONFIRMED']._serialized_start=1837
-  _globals['_BOOKINGCONFIRMED']._serialized_end=1876
-  _globals['_RESULT']._serialized_start=1879
-  _globals['_RESULT']._serialized_end=2144
-  _globals['_EXECUTEREQUEST']._serialized_start=2146
-  _globals['_EXECUTEREQUEST']._serialized_end=2252
-  _globals['_EXECUTERESPONSE']._serialized_start=2255
-  _globals['_EXECUTERESPONSE']._serialized_end=2391
-  _globals['_EXECUTEBATCHREQUEST']._serialized_start=2393
-  _globals['_EXECUTEBATCHREQUEST']._serialized_end=2459
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_start=2461
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_end=2556
-  _globals['_GETTRAILREQUEST']._serialized_start=2558
-  _globals['_GETTRAILREQUEST']._serialized_end=2599
-  _globals['_GETTRAILRESPONSE']._serialized_start=2601
-  _globals['_GETTRAILRESPONSE']._serialized_end=2654
-  _globals['_SHIPPINGSERVICE']._serialized_start=2830
-  _globals['_SHIPPINGSERVICE']._serialized_end=3694
+  _globals['_SHIPMENTSTATUS']._serialized_start=1565
+  _globals['_SHIPMENTSTATUS']._serialized_end=1735
+  _globals['_ZONECAPACITY']._serialized_start=115
+  _globals['_ZONECAPACITY']._serialized_end=168
+  _globals['_CARRIER']._serialized_start=170
+  _globals['_CARRIER']._serialized_end=260
+  _globals['_SHIPMENT']._serialized_start=263
+  _globals['_SHIPMENT']._serialized_end=483
+  _globals['_CREATECARRIERREQUEST']._serialized_start=485
+  _globals['_CREATECARRIERREQUEST']._serialized_end=576
+  _globals['_CREATECARRIERRESPONSE']._serialized_start=578
+  _globals['_CREATECARRIERRESPONSE']._serialized_end=645
+  _globals['_LISTCARRIERSREQUEST']._serialized_start=647
+  _globals['_LISTCARRIERSREQUEST']._serialized_end=707
+  _globals['_LISTCARRIERSRESPONSE']._serialized_start=709
+  _globals['_LISTCARRIERSRESPONSE']._serialized_end=801
+  _globals['_GETSHIPMENTREQUEST']._serialized_start=803
+  _globals['_GETSHIPMENTREQUEST']._serialized_end=844
+  _globals['_GETSHIPMENTRESPONSE']._serialized_start=846
+  _globals['_GETSHIPMENTRESPONSE']._serialized_end=913
+  _globals['_BOOKSHIPMENTREQUEST']._serialized_start=915
+  _globals['_BOOKSHIPMENTREQUEST']._serialized_end=1019
+  _globals['_BOOKSHIPMENTRESPONSE']._serialized_start=1021
+  _globals['_BOOKSHIPMENTRESPONSE']._serialized_end=1093
+  _globals['_CANCELBOOKINGREQUEST']._serialized_start=1095
+  _globals['_CANCELBOOKINGREQUEST']._serialized_end=1141
+  _globals['_CANCELBOOKINGRESPONSE']._serialized_start=1143
+  _globals['_CANCELBOOKINGRESPONSE']._serialized_end=1221
+  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_start=1223
+  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_end=1294
+  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_start=1296
+  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_end=1368
+  _globals['_BOOKSHIPMENT']._serialized_start=1370
+  _globals['_BOOKSHIPMENT']._serialized_end=1443
+  _globals['_SHIPMENTBOOKED']._serialized_start=1445
+  _globals['_SHIPMENTBOOKED']._serialized_end=1521
+  _globals['_BOOKINGCANCELLED']._serialized_start=1523
+  _globals['_BOOKINGCANCELLED']._serialized_end=1562
+  _globals['_SHIPPINGSERVICE']._serialized_start=1738
+  _globals['_SHIPPINGSERVICE']._serialized_end=2340
 # @@protoc_insertion_point(module_scope)

@@ -65,21 +65,6 @@ class ShippingServiceStub:
                 request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.DispatchShipmentRequest.SerializeToString,
                 response_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.DispatchShipmentResponse.FromString,
                 _registered_method=True)
-        self.GetTrail = channel.unary_unary(
-                '/shop.shipping.v1.ShippingService/GetTrail',
-                request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetTrailRequest.SerializeToString,
-                response_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetTrailResponse.FromString,
-                _registered_method=True)
-        self.ExecuteBatch = channel.unary_unary(
-                '/shop.shipping.v1.ShippingService/ExecuteBatch',
-                request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteBatchRequest.SerializeToString,
-                response_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteBatchResponse.FromString,
-                _registered_method=True)
-        self.Execute = channel.stream_stream(
-                '/shop.shipping.v1.ShippingService/Execute',
-                request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteRequest.SerializeToString,
-                response_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteResponse.FromString,
-                _registered_method=True)
 
 
 class ShippingServiceServicer:
@@ -128,27 +113,6 @@ class ShippingServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def GetTrail(self, request, context):
-        """Returns the shipping service's audit trail for a transaction.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def ExecuteBatch(self, request, context):
-        """Executes a coordinator's batch of commands and returns one result for each, in order.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def Execute(self, request_iterator, context):
-        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
 
 def add_ShippingServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -181,21 +145,6 @@ def add_ShippingServiceServicer_to_server(servicer, server):
                     servicer.DispatchShipment,
                     request_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.DispatchShipmentRequest.FromString,
                     response_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.DispatchShipmentResponse.SerializeToString,
-            ),
-            'GetTrail': grpc.unary_unary_rpc_method_handler(
-                    servicer.GetTrail,
-                    request_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetTrailRequest.FromString,
-                    response_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetTrailResponse.SerializeToString,
-            ),
-            'ExecuteBatch': grpc.unary_unary_rpc_method_handler(
-                    servicer.ExecuteBatch,
-                    request_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteBatchRequest.FromString,
-                    response_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteBatchResponse.SerializeToString,
-            ),
-            'Execute': grpc.stream_stream_rpc_method_handler(
-                    servicer.Execute,
-                    request_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteRequest.FromString,
-                    response_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -361,87 +310,6 @@ class ShippingService:
             '/shop.shipping.v1.ShippingService/DispatchShipment',
             shop_dot_shipping_dot_v1_dot_shipping__pb2.DispatchShipmentRequest.SerializeToString,
             shop_dot_shipping_dot_v1_dot_shipping__pb2.DispatchShipmentResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def GetTrail(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/shop.shipping.v1.ShippingService/GetTrail',
-            shop_dot_shipping_dot_v1_dot_shipping__pb2.GetTrailRequest.SerializeToString,
-            shop_dot_shipping_dot_v1_dot_shipping__pb2.GetTrailResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def ExecuteBatch(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/shop.shipping.v1.ShippingService/ExecuteBatch',
-            shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteBatchRequest.SerializeToString,
-            shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteBatchResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def Execute(request_iterator,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.stream_stream(
-            request_iterator,
-            target,
-            '/shop.shipping.v1.ShippingService/Execute',
-            shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteRequest.SerializeToString,
-            shop_dot_shipping_dot_v1_dot_shipping__pb2.ExecuteResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -45,12 +45,6 @@ class ShippingServiceStub:
     """Cancels a transaction's booking and frees its capacity. If it has no booking, a later booking is rejected."""
     DispatchShipment: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.DispatchShipmentRequest, _shipping_pb2.DispatchShipmentResponse]
     """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
-    GetTrail: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.GetTrailRequest, _shipping_pb2.GetTrailResponse]
-    """Returns the shipping service's audit trail for a transaction."""
-    ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.ExecuteBatchRequest, _shipping_pb2.ExecuteBatchResponse]
-    """Executes a coordinator's batch of commands and returns one result for each, in order."""
-    Execute: _grpc.StreamStreamMultiCallable[_shipping_pb2.ExecuteRequest, _shipping_pb2.ExecuteResponse]
-    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 @_typing.type_check_only
 class ShippingServiceAsyncStub(ShippingServiceStub):
@@ -69,12 +63,6 @@ class ShippingServiceAsyncStub(ShippingServiceStub):
     """Cancels a transaction's booking and frees its capacity. If it has no booking, a later booking is rejected."""
     DispatchShipment: _aio.UnaryUnaryMultiCallable[_shipping_pb2.DispatchShipmentRequest, _shipping_pb2.DispatchShipmentResponse]  # type: ignore[assignment]
     """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
-    GetTrail: _aio.UnaryUnaryMultiCallable[_shipping_pb2.GetTrailRequest, _shipping_pb2.GetTrailResponse]  # type: ignore[assignment]
-    """Returns the shipping service's audit trail for a transaction."""
-    ExecuteBatch: _aio.UnaryUnaryMultiCallable[_shipping_pb2.ExecuteBatchRequest, _shipping_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """Executes a coordinator's batch of commands and returns one result for each, in order."""
-    Execute: _aio.StreamStreamMultiCallable[_shipping_pb2.ExecuteRequest, _shipping_pb2.ExecuteResponse]  # type: ignore[assignment]
-    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
@@ -126,29 +114,5 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.DispatchShipmentResponse, _abc.Awaitable[_shipping_pb2.DispatchShipmentResponse]]:
         """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
-
-    @_abc_1.abstractmethod
-    def GetTrail(
-        self,
-        request: _shipping_pb2.GetTrailRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_shipping_pb2.GetTrailResponse, _abc.Awaitable[_shipping_pb2.GetTrailResponse]]:
-        """Returns the shipping service's audit trail for a transaction."""
-
-    @_abc_1.abstractmethod
-    def ExecuteBatch(
-        self,
-        request: _shipping_pb2.ExecuteBatchRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_shipping_pb2.ExecuteBatchResponse, _abc.Awaitable[_shipping_pb2.ExecuteBatchResponse]]:
-        """Executes a coordinator's batch of commands and returns one result for each, in order."""
-
-    @_abc_1.abstractmethod
-    def Execute(
-        self,
-        request_iterator: _MaybeAsyncIterator[_shipping_pb2.ExecuteRequest],
-        context: _ServicerContext,
-    ) -> _typing.Union[_abc.Iterator[_shipping_pb2.ExecuteResponse], _abc.AsyncIterator[_shipping_pb2.ExecuteResponse]]:
-        """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 def add_ShippingServiceServicer_to_server(servicer: ShippingServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
