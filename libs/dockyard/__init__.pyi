@@ -6,6 +6,9 @@ from .errors import InvalidRequestError as InvalidRequestError
 from .errors import NotFoundError as NotFoundError
 from .errors import RejectedError as RejectedError
 from .errors import UnavailableError as UnavailableError
+from .eventsourcing.aggregate import Aggregate as Aggregate
+from .eventsourcing.events import RecordedEvent as RecordedEvent
+from .eventsourcing.events import event as event
 from .messaging.topics import Topic as Topic
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .service.service import Resource as Resource

@@ -2,15 +2,20 @@
 
 from collections.abc import Callable
 from datetime import datetime
+from typing import TypeVar
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
+from dockyard.eventsourcing import tracking
+from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.messaging.publisher import Publisher
 from dockyard.messaging.topics import Topic
 from dockyard.participant.barrier import ExecutionMode
 from dockyard.telemetry.tracing import current_traceparent
+
+A = TypeVar("A", bound=Aggregate)
 
 
 class Transaction:
@@ -82,6 +87,31 @@ class Transaction:
     def new_id(self, prefix: str) -> str:
         """Return a unique id that sorts by creation time, such as `trip_0192f3c1a5b37cde8f0123456789abcd`."""
         return self.unit.context.ids.new(prefix)
+
+    def add(self, aggregate: Aggregate) -> None:
+        """Store a new event-sourced aggregate, with the events that it records before or after this call.
+
+        The commit fails with `ConflictError` if an aggregate of this class has the same id.
+        """
+        tracking.add(self, aggregate)
+
+    async def load(self, cls: type[A], aggregate_id: str, *, expected_version: int | None = None) -> A:
+        """Return an event-sourced aggregate. The events that it then records are stored by this transaction.
+
+        Loading takes no lock. If another transaction changes the aggregate first, the commit fails with a retryable
+        `UnavailableError` (code `version-conflict`).
+
+        Args:
+            cls: The aggregate's class.
+            aggregate_id: Its id.
+            expected_version: The version on which a client based its request, as in an `If-Match` header.
+
+        Raises:
+            NotFoundError: If the aggregate does not exist.
+            ConflictError: If it is not at `expected_version`.
+            UnavailableError: If this replica cannot read its events.
+        """
+        return await tracking.load(self, cls, aggregate_id, expected_version)
 
     def after_commit(self, callback: Callable[[], object]) -> None:
         """Call `callback` once the transaction has committed. A crash can prevent the call, so use it for hints."""

@@ -189,7 +189,9 @@ class OrderApiBuilder:
             database, self._admin_queries, core.uow_factory, coordinators.executor, participant_states, clock
         )
         self._dead_letters = DeadLetterAdmin(database)
-        self._rebuild = ProjectionRebuilder(settings.database_url, PROJECTION_NAME, apply_events, clock)
+        self._rebuild = ProjectionRebuilder(
+            settings.database_url, PROJECTION_NAME, ["Order"], [PROJECTION_NAME], apply_events, clock
+        )
 
     def build_components(self, tasks: Sequence[BackgroundTask]) -> ServiceComponents:
         """Return the order service's HTTP apps, gRPC servers, background tasks and shutdown hooks."""

@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 
 from dockyard.eventsourcing.position import START_POSITION
-from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.eventsourcing.store import StoredEvent
 from order.domain import Address, Order, PricedLine
 from shop.money import Money
 
@@ -165,7 +165,7 @@ class OrderQueries(Protocol):
         """
         ...
 
-    async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
+    async def get_events(self, order_id: str) -> Sequence[StoredEvent]:
         """Return all stored events of an order, oldest first, or raise `NotFoundError`."""
         ...
 

@@ -7,7 +7,7 @@ from dockyard.cluster.lease_store import LeaseStore
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.db.database import Database
 from dockyard.errors import DockyardError
-from dockyard.eventsourcing.projection import Projector
+from dockyard.eventsourcing.projector import Projector
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
@@ -89,6 +89,7 @@ class OrderCoreComponents:
         projector = Projector(
             database,
             order_projection.PROJECTION_NAME,
+            ["Order"],
             order_projection.apply_events,
             clock,
             lambda: membership.is_leader(order_projection.PROJECTION_NAME),

@@ -10,7 +10,7 @@ import asyncpg
 import pytest
 
 from dockyard.db.database import Database
-from dockyard.eventsourcing.projection import Projector
+from dockyard.eventsourcing.projector import Projector
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.postgres_log import PostgresSagaLog
@@ -81,7 +81,7 @@ async def test_orders_are_paged_newest_first(make_database: DatabaseFactory) -> 
         clock = SystemClock()
         queries = PostgresOrderQueries(
             database,
-            Projector(database, order_projection.PROJECTION_NAME, order_projection.apply_events, clock),
+            Projector(database, order_projection.PROJECTION_NAME, ["Order"], order_projection.apply_events, clock),
             catch_up_timeout_seconds=WAIT_TIMEOUT_SECONDS,
         )
 

@@ -1,4 +1,33 @@
-"""Event sourcing and CQRS on PostgreSQL: the event store, projections and read model rebuilds.
+"""Event sourcing and CQRS on PostgreSQL.
 
-See docs/patterns.md.
+**Writing.** An `Aggregate` records events instead of updating rows. A handler creates one with `tx.add` or gets one
+from `tx.load`, and the new events commit with the handler's other writes::
+
+    @service.command()
+    async def confirm_trip(tx: Transaction, request: Confirmation) -> None:
+        trip = await tx.load(Trip, request.trip_id)
+        trip.confirm(request.price)
+
+If another transaction has changed the aggregate since it was loaded, nothing is stored and the caller gets a retryable
+`UnavailableError` (optimistic concurrency control). To change the fields of an event class, see `event`.
+
+**Reading one aggregate.** `trips = service.repository(Trip)` returns a `Repository`, which reads the current or a past
+state and the history, and waits for changes. It always includes earlier writes.
+
+**Searching and listing.** A `Projection` keeps ordinary tables up to date from the events::
+
+    @service.projection(of=Trip, tables=[TripRow])
+    async def trip_view(session: AsyncSession, event: RecordedEvent) -> None:
+        match event.data:
+            case TripRequested(traveller=traveller):
+                session.add(TripRow(id=event.aggregate_id, traveller=traveller, status="requested"))
+            case TripConfirmed():
+                (await session.get_one(TripRow, event.aggregate_id)).status = "confirmed"
+
+The tables lag slightly; `await trip_view.catch_up()` before a query waits for earlier writes. After you change a
+projection, `dockyard rebuild-projection` replays all events into new tables while the old ones serve queries.
 """
+
+import lazy_loader
+
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

@@ -1,204 +1,140 @@
-"""The read side of CQRS: a background projector that keeps a read model up to date with the event store.
+"""The declaration of a projection, and what queries on its read model need for read-your-writes consistency."""
 
-Commands append events (`dockyard.eventsourcing.store`), and queries read a separate table that is derived from them.
-The read model is eventually consistent. A client that needs to read its own write waits for that write's position. See
-docs/patterns.md.
-"""
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
-import asyncio
-from collections.abc import Callable, Sequence
+from sqlalchemy import BigInteger, ColumnElement, Table, column, exists, func, select, table
+from sqlalchemy.ext.asyncio import AsyncSession
 
+from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
-from dockyard.db.database import Database
-from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.eventsourcing.position import START_POSITION, invalid_position_error
-from dockyard.eventsourcing.projection_lag import LagTracker
-from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
-from dockyard.eventsourcing.store import EventPage, PostgresEventStore, RecordedEvent
-from dockyard.runtime import lag_registry
-from dockyard.runtime.clock import Clock
-from dockyard.telemetry import metrics, names
-from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
+from dockyard.errors import UnavailableError
+from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.events import RecordedEvent
+from dockyard.eventsourcing.loading import to_recorded
+from dockyard.eventsourcing.projector import Projector
+from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
+from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
+from dockyard.eventsourcing.tracking import Listeners
 
-# The poll interval while events are pending (an uncommitted writer or a quarantined stream), and the interval while the
-# projector is idle or another replica updates the read model.
-POLL_INTERVAL_SECONDS = 0.25
-IDLE_POLL_INTERVAL_SECONDS = 2.0
-RETRY_DELAY_SECONDS = 1.0
-# Delay after each batch, so that a busy projector applies a few dozen events at a time. A request that waits for a
-# position ends the delay early.
-LINGER_SECONDS = 0.25
+EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
+BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
 
-log = get_logger(__name__)
+# The name becomes part of a PostgreSQL schema name, which has at most 63 characters.
+NAME_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,49}")
+CATCH_UP_TIMEOUT_SECONDS = 5.0
+
+CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger))
+QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"))
 
 
-class Projector:
-    """A background task that applies new events from the event store to one read model.
+class Projection:
+    """A read model (CQRS) that a background task derives from events. Get one from `Service.projection`.
 
-    A failure delays one stream or the whole projection, but no event is ever skipped. With several replicas, the leader
-    (`is_leader`) applies the events. Another replica does so only at startup, while one of its own requests waits for a
-    position, or if the checkpoint has not advanced since its last poll.
+    The read model lags behind the writes, usually by less than a second. To read a write, call `catch_up` first.
 
     Attributes:
-        position: The read model's position in the event store, as last seen by this replica.
+        name: The name in metrics, in the admin API and in `dockyard rebuild-projection`.
     """
 
     def __init__(
         self,
-        database: Database,
         name: str,
-        apply: ProjectionHandler,
-        clock: Clock,
-        is_leader: Callable[[], bool] = lambda: True,
+        of: type[Aggregate] | Sequence[type[Aggregate]],
+        tables: Sequence[Any],
+        handler: BatchHandler,
+        get_context: Callable[[], ServiceContext],
     ) -> None:
-        self._database = database
-        self._name = name
-        self._clock = clock
-        self._is_leader = is_leader
-        self._wakeup = asyncio.Event()
-        self._urgent_wakeup = asyncio.Event()
-        # Number of requests that are waiting in `wait_for`.
-        self._waiter_count = 0
-        self._position_changed = asyncio.Condition()
-        self._updater = ProjectionUpdater(database, name, _with_tracing(name, apply))
-        self._is_idle = False
-        self._lag = LagTracker(clock.monotonic())
-        self.position = START_POSITION
-        lag_registry.register(f"projection {name}", lambda: self._lag.lag_seconds(clock.monotonic()))
-        lag_registry.register(
-            f"event writer blocking projection {name}", lambda: self._lag.blocked_seconds(clock.monotonic())
-        )
+        if not NAME_PATTERN.fullmatch(name):
+            raise ValueError(f"a projection's name must match {NAME_PATTERN.pattern}, not {name!r}")
+        if not tables:
+            raise ValueError(f"list the tables that projection {name} writes, so that a rebuild can replace them")
+        self.name = name
+        self._classes = {cls._type_name: cls for cls in ([of] if isinstance(of, type) else of)}
+        self._tables = [item.name if isinstance(item, Table) else item.__table__.name for item in tables]
+        self._handler = handler
+        self._get_context = get_context
 
-    def wake(self) -> None:
-        """Wake the background task that updates the read model, because new events have been committed."""
-        self._wakeup.set()
+    async def catch_up(self, position: int | None = None, *, timeout_seconds: float = CATCH_UP_TIMEOUT_SECONDS) -> None:
+        """Wait until the read model includes earlier writes (read-your-writes consistency).
 
-    async def run(self) -> None:
-        """Keep the read model up to date until the task is cancelled, retrying after any error."""
-        failures = 0
-        while True:
-            try:
-                advanced = await self.step()
-            except (UnavailableError, InDoubtError) as error:
-                failures += 1
-                if failures == 1:
-                    log.warning(
-                        "projection cannot use its database; retrying",
-                        extra={"projection": self._name, "error": error.message},
-                    )
-            except Exception:  # The outermost loop: a bug in a projection must not stop the write side.
-                failures += 1
-                if failures == 1:
-                    log.exception(
-                        "projection failed; retrying", extra={"projection": self._name, "position": self.position}
-                    )
-            else:
-                if failures:
-                    log.info("projection recovered", extra={"projection": self._name, "failures": failures})
-                failures = 0
-                await self._wait(linger=advanced)
-                continue
-            await self._clock.sleep(RETRY_DELAY_SECONDS)
-
-    async def step(self) -> bool:
-        """Apply the next batch of events to the read model, and return whether this replica read any.
-
-        A replica that is not the leader and has no waiting request only loads the read model's position, if another
-        replica has advanced it. Either way, the lag is reported and requests that wait for a position are notified.
-
-        An error caused by one event sets that event's stream aside for a later retry. All other errors propagate.
-        """
-        started_at = self._clock.monotonic()
-        state = await self._load_state_if_advanced()
-        page, quarantine = state or await self._updater.advance()
-        metrics.PARKED_ITEMS.labels(f"quarantined streams of {self._name}").set(quarantine.count)
-        lag_registry.report_lag(f"quarantined streams of {self._name}", quarantine.oldest_age_seconds, self._clock)
-        self._lag.record(started_at, page)
-        self._is_idle = page.reached >= page.newest and not quarantine.count
-        async with self._position_changed:
-            self.position = page.reached
-            self._position_changed.notify_all()
-        return bool(page.events)
-
-    def _should_apply(self) -> bool:
-        """Return whether this replica should update the read model: it is the leader or has a waiting request."""
-        return self._is_leader() or self._waiter_count > 0
-
-    async def _load_state_if_advanced(self) -> tuple[EventPage, QuarantineStats] | None:
-        """Return the read model's progress if another replica has advanced it, or None if this replica must do so.
-
-        A newly started replica always applies events, because its code may handle events that the others could not.
-        """
-        if self._should_apply() or self.position == START_POSITION:
-            return None
-        state = await self._updater.load_state()
-        return state if state[0].reached > self.position else None
-
-    async def wait_for(self, position: int, timeout_seconds: float) -> bool:
-        """Wait until the read model has reached an event store position, and return False on timeout.
+        Args:
+            position: The `position` of an aggregate after a write, which a client may send back with its query. If the
+                read model has reached it, the call costs nothing. Defaults to all writes that have committed so far, on
+                any replica, which costs a query and makes the projection work in smaller batches.
+            timeout_seconds: How long to wait.
 
         Raises:
-            InvalidRequestError: If the position is beyond the last one allocated.
+            UnavailableError: With the code `read-model-stale`, if the read model does not catch up in time.
+            InvalidRequestError: If `position` was never issued.
         """
-        if self.position >= position:
-            return True
-        async with self._database.read() as connection:
-            if position > await PostgresEventStore(connection).get_last_position():
-                raise invalid_position_error(position)
-        self._waiter_count += 1
-        self._urgent_wakeup.set()
-        self.wake()
-        try:
-            async with asyncio.timeout(timeout_seconds), self._position_changed:
-                await self._position_changed.wait_for(lambda: self.position >= position)
-        except TimeoutError:
-            return False
-        finally:
-            self._waiter_count -= 1
-        return True
-
-    async def _wait(self, linger: bool) -> None:
-        """Sleep until the read model should be updated again, first letting events accumulate if `linger` is set.
-
-        A request that starts to wait for a position ends the sleep immediately.
-        """
-        if not linger and not self._should_apply():
-            await _wait_for_event(self._urgent_wakeup, IDLE_POLL_INTERVAL_SECONDS)
-            self._urgent_wakeup.clear()
-            return
-        if linger:
-            await _wait_for_event(self._urgent_wakeup, LINGER_SECONDS)
-        if not self._urgent_wakeup.is_set():
-            await _wait_for_event(self._wakeup, IDLE_POLL_INTERVAL_SECONDS if self._is_idle else POLL_INTERVAL_SECONDS)
-        self._wakeup.clear()
-        self._urgent_wakeup.clear()
-
-
-async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> None:
-    try:
-        async with asyncio.timeout(timeout_seconds):
-            await event.wait()
-    except TimeoutError:
-        return
-
-
-def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandler:
-    """Wrap a projection handler so that each event gets a `project <type>` span in its original trace.
-
-    A batch that fails is applied again, so its spans are not exported.
-    """
-
-    async def traced(connection: Connection, events: Sequence[RecordedEvent]) -> None:
-        spans = [
-            start_child_span(
-                f"project {event.type}", restore_context(event.traceparent), attributes={names.PROJECTION: projection}
+        context = self._get_context()
+        if position is None:
+            async with context.database.read() as connection:
+                position = await PostgresEventStore(connection).get_last_position()
+        if not await context.get(self._create_projector).wait_for(position, timeout_seconds):
+            raise UnavailableError(
+                f"the read model has not reached position {position} yet; retry",
+                code="read-model-stale",
+                retry_after_seconds=1.0,
             )
-            for event in events
-        ]
-        with use_context(batch_context(spans)):
-            await apply(connection, events)
-        for span in spans:
-            span.end()
 
-    return traced
+    @property
+    def checkpoint(self) -> ColumnElement[int]:
+        """A SQL expression for the position that the read model has reached. Select it together with the rows."""
+        reached = func.coalesce(func.max(CHECKPOINTS.c.sequence), 0)
+        return select(reached).where(CHECKPOINTS.c.name == self.name).scalar_subquery()
+
+    def is_quarantined(self, aggregate_id: Any) -> ColumnElement[bool]:
+        """Return a SQL expression that is true if an aggregate's rows are stale because one of its events failed.
+
+        Args:
+            aggregate_id: An id, or the column that holds it.
+        """
+        return exists().where(QUARANTINE.c.projection == self.name, QUARANTINE.c.stream_id == aggregate_id)
+
+    async def rebuild(self, key: str) -> RebuildProgress:
+        """Replay events into new tables for a few seconds at most, while the old tables serve queries.
+
+        Repeat the call with the same idempotency `key`, on any replica, until the result's `is_done` is true.
+
+        Raises:
+            ConflictError: If another rebuild is running, or a view or foreign key depends on one of the tables.
+        """
+        context = self._get_context()
+        rebuilder = ProjectionRebuilder(
+            context.settings.database_url, self.name, self._classes, self._tables, self._apply, context.clock
+        )
+        return await rebuilder.resume(key)
+
+    def open(self, context: ServiceContext) -> None:
+        """Start one run. The service calls this at startup."""
+        projector = context.get(self._create_projector)
+        context.add_task(projector.run)
+        for cls in self._classes.values():
+            context.get(Listeners).on_commit.setdefault(cls, []).append(lambda _: projector.wake())
+
+    def _create_projector(self, context: ServiceContext) -> Projector:
+        return Projector(
+            context.database,
+            self.name,
+            self._classes,
+            self._apply,
+            context.clock,
+            lambda: context.membership.is_leader(self.name),
+        )
+
+    async def _apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
+        await self._handler(connection, [to_recorded(self._classes[event.stream_type], event) for event in events])
+
+
+def for_each_event(handler: EventHandler) -> BatchHandler:
+    """Adapt a handler of one event to a handler of batches."""
+
+    async def apply(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+        for event in events:
+            await handler(connection.session, event)
+        await connection.session.flush()
+
+    return apply

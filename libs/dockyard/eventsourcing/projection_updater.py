@@ -14,9 +14,9 @@ from dockyard.db.batch_sql import RowLockingQuery, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.errors import DATABASE_ERRORS, sqlstate
-from dockyard.errors import DockyardError
+from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
-from dockyard.eventsourcing.store import EventPage, PostgresEventStore, RecordedEvent
+from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
 
 PROJECTIONS_DDL = (
@@ -31,6 +31,7 @@ PROJECTIONS_DDL = (
         projection text COLLATE "C" NOT NULL,
         stream_id text COLLATE "C" NOT NULL,
         reason text COLLATE "C" NOT NULL,
+        from_position bigint NOT NULL DEFAULT 0,
         attempts int NOT NULL DEFAULT 1,
         since timestamptz NOT NULL DEFAULT now(),
         retry_at timestamptz NOT NULL,
@@ -77,8 +78,8 @@ SELECT_QUARANTINED = text(
 ).bindparams(*text_arrays("stream_ids"))
 QUARANTINE_STREAM = text(
     """
-    INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)
-    VALUES (:name, :stream_id, :reason, now() + interval '1 second')
+    INSERT INTO quarantined_streams (projection, stream_id, reason, from_position, retry_at)
+    VALUES (:name, :stream_id, :reason, :from_position, now() + interval '1 second')
     ON CONFLICT (projection, stream_id) DO UPDATE
        SET reason = excluded.reason, attempts = quarantined_streams.attempts + 1,
            retry_at = now() + make_interval(secs => least(2.0 ^ least(quarantined_streams.attempts, 30), :seconds_max))
@@ -86,16 +87,15 @@ QUARANTINE_STREAM = text(
 ).bindparams(bindparam("seconds_max", RETRY_DELAY_SECONDS_MAX, type_=Double))
 SELECT_DUE = text(
     """
-    SELECT stream_id FROM quarantined_streams WHERE projection = :name AND retry_at <= now()
+    SELECT stream_id, from_position FROM quarantined_streams WHERE projection = :name AND retry_at <= now()
      ORDER BY retry_at LIMIT :limit
     """
 )
 MARK_ALL_DUE = text("UPDATE quarantined_streams SET retry_at = now() WHERE projection = :name")
 RELEASE_STREAM = text("DELETE FROM quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
 
-# Applies events to the read model in order. It must be idempotent, ignoring events that are already applied, and may
-# raise any exception for an event that it cannot apply.
-ProjectionHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
+# Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
+ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,8 +119,9 @@ class ProjectionUpdater:
     A failure delays one event stream or the whole read model, but no event is ever skipped.
     """
 
-    def __init__(self, database: Database, name: str, apply: ProjectionHandler) -> None:
+    def __init__(self, database: Database, name: str, stream_types: Collection[str], apply: ProjectionHandler) -> None:
         self._database = database
+        self._stream_types = stream_types
         self._name = name
         self._apply = apply
         self._is_first_run = True
@@ -141,8 +142,6 @@ class ProjectionUpdater:
         """
         try:
             page, quarantine = await self._advance(self._apply)
-        except DockyardError:
-            raise
         except Exception as error:
             if not _is_poison_event_error(error):
                 raise
@@ -173,7 +172,11 @@ class ProjectionUpdater:
             if quarantine.count
             else ()
         )
-        events = [event for event in page.events if event.stream_id not in quarantined]
+        events = [
+            event
+            for event in page.events
+            if event.stream_type in self._stream_types and event.stream_id not in quarantined
+        ]
         if events:
             await apply(connection, events)
         if page.reached > position:
@@ -194,9 +197,9 @@ class ProjectionUpdater:
         params = {"name": self._name, "stream_ids": list(stream_ids)}
         return set((await connection.execute(SELECT_QUARANTINED, params)).column())
 
-    async def _apply_per_stream(self, connection: Connection, events: Sequence[RecordedEvent]) -> None:
+    async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         """Apply events to the read model one event stream at a time, setting each failing stream aside for a retry."""
-        streams: dict[str, list[RecordedEvent]] = {}
+        streams: dict[str, list[StoredEvent]] = {}
         for event in events:
             streams.setdefault(event.stream_id, []).append(event)
         for stream_id, stream_events in streams.items():
@@ -206,20 +209,25 @@ class ProjectionUpdater:
         """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
         async with self._database.transaction() as connection:
             position, _ = await self._lock_checkpoint(connection)
-            due = (await connection.execute(SELECT_DUE, {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX})).column()
-            for stream_id, events in (await PostgresEventStore(connection).load(due)).items():
-                if await self._apply_or_quarantine(
-                    connection, stream_id, [event for event in events if event.position <= position]
-                ):
+            due = await connection.execute(SELECT_DUE, {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX})
+            for stream_id, from_position in due:
+                events = await self._load_stream(connection, stream_id)
+                unapplied = [event for event in events if from_position <= event.position <= position]
+                if not unapplied or await self._apply_or_quarantine(connection, stream_id, unapplied):
                     await connection.execute(RELEASE_STREAM, {"name": self._name, "stream_id": stream_id})
                     log.info(
                         "projection released a quarantined stream",
                         extra={"projection": self._name, "stream_id": stream_id},
                     )
 
-    async def _apply_or_quarantine(
-        self, connection: Connection, stream_id: str, events: Sequence[RecordedEvent]
-    ) -> bool:
+    async def _load_stream(self, connection: Connection, stream_id: str) -> Sequence[StoredEvent]:
+        """Load the events with this stream id, of every stream type that the projection reads, in global order."""
+        events: list[StoredEvent] = []
+        for stream_type in self._stream_types:
+            events += (await PostgresEventStore(connection).load(stream_type, [stream_id])).get(stream_id, ())
+        return sorted(events, key=lambda event: event.position)
+
+    async def _apply_or_quarantine(self, connection: Connection, stream_id: str, events: Sequence[StoredEvent]) -> bool:
         """Apply one event stream's events to the read model; on failure, set the stream aside and return False."""
         try:
             async with connection.savepoint():
@@ -229,7 +237,8 @@ class ProjectionUpdater:
                 raise
             log.exception("projection quarantined a stream", extra={"projection": self._name, "stream_id": stream_id})
             reason = f"{type(error).__name__}: {error}"[:REASON_LENGTH_MAX]
-            await connection.execute(QUARANTINE_STREAM, {"name": self._name, "stream_id": stream_id, "reason": reason})
+            params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
+            await connection.execute(QUARANTINE_STREAM, {"name": self._name, **params})
             return False
         return True
 
@@ -241,4 +250,4 @@ def _is_poison_event_error(error: Exception) -> bool:
     """
     if isinstance(error, DATABASE_ERRORS):
         return sqlstate(error).startswith(BAD_DATA_SQLSTATES)
-    return not isinstance(error, DockyardError)
+    return not isinstance(error, UnavailableError | InDoubtError)

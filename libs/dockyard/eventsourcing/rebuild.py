@@ -1,18 +1,18 @@
-"""Online rebuild of a CQRS read model: events are replayed into a new table that then replaces the live one.
+"""Online rebuild of a CQRS read model: events are replayed into new tables that then replace the live ones.
 
-The rebuild uses a separate schema with an empty copy of the table and its own checkpoint. That schema comes first in
-the connection's search path, so the ordinary projection handler fills the copy and still finds the event store.
+The rebuild uses a separate schema with empty copies of the tables and its own checkpoint. That schema comes first in
+the connection's search path, so the ordinary projection handler fills the copies and still finds the event store.
 
 1.  Create the schema.
-2.  Apply events in batches until the copy has reached the watermark.
-3.  In one transaction: lock the live checkpoint, catch up with it, swap the table and the checkpoint, and drop the
+2.  Apply events in batches until the copies have reached the watermark.
+3.  In one transaction: lock the live checkpoint, catch up with it, swap the tables and the checkpoint, and drop the
     schema.
 
 Queries see no change until step 3 commits. After a crash the schema remains, and the next run resumes from it. See
 ADR 27.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from hashlib import sha256
@@ -25,6 +25,7 @@ from asyncpg import (
 )
 from sqlalchemy import Double, bindparam, text
 
+from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError
@@ -33,7 +34,7 @@ from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import declare, failpoint
 from dockyard.telemetry.logs import get_logger
 
-SCHEMA = "rebuilding"
+SCHEMA_PREFIX = "rebuilding_"
 # Approximate duration of one catch-up phase. The client repeats its call until the rebuild is done.
 TIME_SLICE_SECONDS = 1.0
 # A run that has not been resumed for this long has expired, and another run may take over its work.
@@ -55,57 +56,71 @@ LOCK_LIVE_CHECKPOINT = text(
     ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
     """
 )
-# Generates the statements, in execution order, that create an empty copy of the live table with the same storage
-# options, constraints, index names and grants.
-SELECT_COPY_DDL = text(
-    """
+# The live tables of the read model, and the qualified name of each one's copy.
+_SERVING = """
     WITH serving AS (
         SELECT pg_class.*, format('%I.%I', CAST(:schema AS text), relname) AS copy
-          FROM pg_class WHERE oid = to_regclass('public.' || quote_ident(:view))
+          FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relname::text = ANY(:tables)
     )
+"""
+# Generates the statements, in execution order, that create empty copies of the live tables with the same storage
+# options, constraints, index names and grants. A foreign key refers to the copy of its target, if there is one.
+SELECT_COPY_DDL = text(
+    _SERVING  # noqa: S608  (constants)
+    + """
     SELECT command FROM (
         SELECT 1, format('CREATE TABLE %s (LIKE public.%I INCLUDING ALL EXCLUDING INDEXES)%s', copy, relname,
                          ' WITH (' || array_to_string(reloptions, ', ') || ')')
           FROM serving
          UNION ALL
-        SELECT 2, format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname, pg_get_constraintdef(pg_constraint.oid))
-          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype IN ('p', 'u', 'x')
+        SELECT CASE contype WHEN 'f' THEN 4 ELSE 2 END,
+               format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname,
+                      replace(pg_get_constraintdef(pg_constraint.oid), 'REFERENCES public.', 'REFERENCES '))
+          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype IN ('p', 'u', 'x', 'f')
          UNION ALL
         SELECT 3, regexp_replace(pg_get_indexdef(indexrelid), ' ON .+? USING ', format(' ON %s USING ', copy))
           FROM serving JOIN pg_index ON indrelid = serving.oid
-         WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid)
+         WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype <> 'f')
          UNION ALL
-        SELECT 4, format('GRANT %s ON %s TO %s', privilege_type, copy,
+        SELECT 5, format('GRANT %s ON %s TO %s', privilege_type, copy,
                          CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END)
           FROM serving, aclexplode(relacl) WHERE grantee <> relowner
     ) AS commands (place, command) ORDER BY place, command
     """
-)
+).bindparams(*text_arrays("tables"))
 SELECT_COLUMNS = text(
+    _SERVING  # noqa: S608  (constants)
+    + """
+    SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY copy, attnum)
+      FROM serving JOIN pg_attribute ON attrelid = serving.oid WHERE attnum > 0 AND NOT attisdropped
     """
-    SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY attnum)
-      FROM pg_attribute
-     WHERE attrelid = to_regclass('public.' || quote_ident(:view)) AND attnum > 0 AND NOT attisdropped
+).bindparams(*text_arrays("tables"))
+# The sequence and column of each `serial` column. A copy shares the sequence, which must outlive the live table.
+SELECT_OWNED_SEQUENCES = text(
+    _SERVING  # noqa: S608  (constants)
+    + """
+    SELECT pg_get_serial_sequence(format('public.%I', relname), attname), format('public.%I.%I', relname, attname)
+      FROM serving JOIN pg_attribute ON attrelid = serving.oid
+     WHERE atthasdef AND pg_get_serial_sequence(format('public.%I', relname), attname) IS NOT NULL
     """
-)
+).bindparams(*text_arrays("tables"))
 # The rebuild's own checkpoint and quarantine, and a record of the run that owns it.
 CREATE_SCHEMA_DDL = (
-    f"CREATE SCHEMA {SCHEMA}",
-    f"CREATE TABLE {SCHEMA}.projections (LIKE public.projections INCLUDING ALL)",
-    f"CREATE TABLE {SCHEMA}.quarantined_streams (LIKE public.quarantined_streams INCLUDING ALL)",
-    f"CREATE TABLE {SCHEMA}.runs (view text, shape text, run text, last_progress_at timestamptz)",
+    "CREATE SCHEMA {schema}",
+    "CREATE TABLE {schema}.projections (LIKE public.projections INCLUDING ALL)",
+    "CREATE TABLE {schema}.quarantined_streams (LIKE public.quarantined_streams INCLUDING ALL)",
+    "CREATE TABLE {schema}.rebuild_run (shape text, run text, last_progress_at timestamptz)",
 )
-DROP_SCHEMA = f"DROP SCHEMA {SCHEMA} CASCADE"
-REBUILD_EXISTS = text(f"SELECT to_regclass('{SCHEMA}.runs') IS NOT NULL")
+REBUILD_EXISTS = text("SELECT to_regclass('rebuild_run') IS NOT NULL")
 SELECT_RUN = text(
     """
-    SELECT view, run, shape, last_progress_at < now() - make_interval(secs => :timeout_seconds) AS is_expired FROM runs
+    SELECT run, shape, last_progress_at < now() - make_interval(secs => :timeout_seconds) AS is_expired FROM rebuild_run
     """
 ).bindparams(bindparam("timeout_seconds", RUN_TIMEOUT_SECONDS, type_=Double))
-INSERT_RUN = text("INSERT INTO runs (view, run, last_progress_at, shape) VALUES (:view, :run, now(), :shape)")
-RESUME_RUN = text("UPDATE runs SET run = :run, last_progress_at = now()")
-# The live table's comment holds the ID of the run that built it.
-SELECT_BUILT_BY = text("SELECT obj_description(to_regclass('public.' || quote_ident(:view)), 'pg_class')")
+INSERT_RUN = text("INSERT INTO rebuild_run (run, last_progress_at, shape) VALUES (:run, now(), :shape)")
+RESUME_RUN = text("UPDATE rebuild_run SET run = :run, last_progress_at = now()")
+# The first live table's comment holds the ID of the run that built it.
+SELECT_BUILT_BY = text("SELECT obj_description(to_regclass('public.' || quote_ident(:table)), 'pg_class')")
 
 # The checkpoint never moves backwards, which preserves read-your-writes consistency.
 COPY_CHECKPOINT = text(
@@ -119,7 +134,7 @@ COPY_QUARANTINE = text("INSERT INTO public.quarantined_streams SELECT * FROM qua
 # Reads the rebuild's progress, or that of the live read model once the rebuild schema has been dropped.
 SELECT_PROGRESS = text(
     """
-    SELECT sequence, coalesce(pg_sequence_last_value('events_sequence_seq'), 0),
+    SELECT coalesce(max(sequence), 0), coalesce(pg_sequence_last_value('events_sequence_seq'), 0),
            (SELECT count(*) FROM quarantined_streams WHERE projection = :view)
       FROM projections WHERE name = :view
     """
@@ -131,8 +146,8 @@ class RebuildProgress:
     """The progress of a read model rebuild.
 
     Attributes:
-        is_done: True once the rebuilt table has replaced the live one.
-        position: The event store position that the rebuilt table has reached.
+        is_done: True once the rebuilt tables have replaced the live ones.
+        position: The event store position that the rebuild has reached.
         newest: The last position in the event store.
         quarantined_streams: Number of streams whose events could not be applied.
     """
@@ -146,12 +161,23 @@ class RebuildProgress:
 class ProjectionRebuilder:
     """A resumable job that rebuilds one read model from the event store while the old one serves queries.
 
-    Each call works for about a second, and any replica can continue the work. The read model must be a single table
-    named after the projection. The rebuild opens its own connection, so it takes none from the request pool.
+    Each call works for about a second, and any replica can continue the work. The rebuild opens its own connection, so
+    it takes none from the request pool.
     """
 
-    def __init__(self, url: str, projection: str, apply: ProjectionHandler, clock: Clock) -> None:
+    def __init__(
+        self,
+        url: str,
+        projection: str,
+        stream_types: Collection[str],
+        tables: Sequence[str],
+        apply: ProjectionHandler,
+        clock: Clock,
+    ) -> None:
         self._url = url
+        self._schema = SCHEMA_PREFIX + projection
+        self._stream_types = stream_types
+        self._tables = tables
         self._projection = projection
         self._apply = apply
         self._clock = clock
@@ -192,13 +218,10 @@ class ProjectionRebuilder:
         """
         async with database.transaction() as connection:
             await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
-            if await connection.scalar(SELECT_BUILT_BY, {"view": self._projection}) == run_id:
+            if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0]}) == run_id:
                 return True
-            commands = (
-                await connection.execute(SELECT_COPY_DDL, {"view": self._projection, "schema": SCHEMA})
-            ).column()
-            columns = await connection.scalar(SELECT_COLUMNS, {"view": self._projection})
-            expected = {"view": self._projection, "shape": "; ".join([columns, *commands])}
+            commands = (await connection.execute(SELECT_COPY_DDL, self._table_params)).column()
+            shape = "; ".join([await connection.scalar(SELECT_COLUMNS, self._table_params), *commands])
             existing = (
                 (await connection.execute(SELECT_RUN)).one_or_none()
                 if await connection.scalar(REBUILD_EXISTS)
@@ -206,28 +229,29 @@ class ProjectionRebuilder:
             )
             if existing and existing.run != run_id and not existing.is_expired:
                 raise ConflictError(
-                    f"another rebuild of {existing.view} is running; "
+                    f"another rebuild of {self._projection} is running; "
                     f"if it has stopped, retry in {RUN_TIMEOUT_SECONDS:.0f} s",
                     code="rebuild-running",
                 )
-            if existing and {"view": existing.view, "shape": existing.shape} == expected:
+            if existing and existing.shape == shape:
                 await connection.execute(RESUME_RUN, {"run": run_id})
                 return False
             # There is no rebuild to resume, or the live table's definition has changed since it started.
-            for command in (*([DROP_SCHEMA] if existing else []), *CREATE_SCHEMA_DDL, *commands):
+            await connection.run(f"DROP SCHEMA IF EXISTS {self._schema} CASCADE")
+            for command in (*(ddl.format(schema=self._schema) for ddl in CREATE_SCHEMA_DDL), *commands):
                 await connection.run(command)
-            await connection.execute(INSERT_RUN, {**expected, "run": run_id})
+            await connection.execute(INSERT_RUN, {"shape": shape, "run": run_id})
         failpoint(AFTER_START)
         return False
 
     async def _build(self, database: Database, run_id: str) -> bool:
         """Replay events into the new read model for a limited time, and return whether it has gone live."""
-        updater = ProjectionUpdater(database, self._projection, self._apply)
+        updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply)
         if not await self._catch_up(updater):
             return False
         async with database.read() as connection:
             # Without statistics, the first queries would be planned for an empty table.
-            await connection.run(f"ANALYZE {SCHEMA}.{self._projection}")
+            await connection.run(f"ANALYZE {self._list_tables(self._schema)}")
         if not await self._catch_up(updater):
             return False
         try:
@@ -250,7 +274,7 @@ class ProjectionRebuilder:
         return False
 
     async def _swap_tables(self, connection: Connection, updater: ProjectionUpdater, run_id: str) -> bool:
-        """Replace the live read model table with the rebuilt one, or return False if the rebuilt one still lags.
+        """Replace the live tables with the rebuilt ones, or return False if the rebuild still lags.
 
         One more batch of events is applied first. The swap also replaces the live checkpoint and quarantine, and drops
         the rebuild schema.
@@ -264,22 +288,32 @@ class ProjectionRebuilder:
             return False
         await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
         await connection.execute(COPY_QUARANTINE)
+        sequences = await connection.execute(SELECT_OWNED_SEQUENCES, self._table_params)
         for command in (
-            # Lock before the timeout is shortened: autovacuum takes a second to yield the new table.
-            f"LOCK TABLE {SCHEMA}.{self._projection}",
+            # Lock before the timeout is shortened: autovacuum takes a second to yield a new table.
+            f"LOCK TABLE {self._list_tables(self._schema)}",
             f"SET LOCAL lock_timeout = {SWAP_LOCK_TIMEOUT_MS}",
-            f"DROP TABLE public.{self._projection}",
-            f"ALTER TABLE {SCHEMA}.{self._projection} SET SCHEMA public",
-            f"COMMENT ON TABLE public.{self._projection} IS '{run_id}'",
-            DROP_SCHEMA,
+            *(f"ALTER SEQUENCE {sequence} OWNED BY NONE" for sequence, _ in sequences),
+            f"DROP TABLE {self._list_tables('public')}",
+            *(f'ALTER TABLE {self._schema}."{table}" SET SCHEMA public' for table in self._tables),
+            *(f"ALTER SEQUENCE {sequence} OWNED BY {column}" for sequence, column in sequences),
+            f"COMMENT ON TABLE public.\"{self._tables[0]}\" IS '{run_id}'",
+            f"DROP SCHEMA {self._schema} CASCADE",
         ):
             await connection.run(command)
         failpoint(BEFORE_SWAP)
         return True
 
+    @property
+    def _table_params(self) -> dict[str, object]:
+        return {"schema": self._schema, "tables": list(self._tables)}
+
+    def _list_tables(self, schema: str) -> str:
+        return ", ".join(f'{schema}."{table}"' for table in self._tables)
+
     @asynccontextmanager
     async def _open_database(self) -> AsyncIterator[Database]:
-        database = Database.open(self._url, 1, "dockyard-rebuild", pool="rebuild", first_schema=SCHEMA)
+        database = Database.open(self._url, 1, "dockyard-rebuild", pool="rebuild", first_schema=self._schema)
         try:
             yield database
         finally:

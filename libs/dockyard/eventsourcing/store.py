@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any
 
 import msgspec
-from sqlalchemy import text
+from sqlalchemy import Text, bindparam, text
 
 from dockyard.db.batch_sql import integer_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
@@ -18,8 +18,10 @@ from dockyard.eventsourcing.position import POSITIONS_DDL, SELECT_LAST_POSITION,
 EVENTS_DDL = (
     """
     CREATE TABLE event_streams (
-        stream_id text COLLATE "C" PRIMARY KEY,
-        version int NOT NULL
+        stream_id text COLLATE "C" NOT NULL,
+        version int NOT NULL,
+        stream_type text COLLATE "C" NOT NULL,
+        PRIMARY KEY (stream_id, stream_type)
     ) WITH (fillfactor = 70)
     """,
     """
@@ -31,7 +33,19 @@ EVENTS_DDL = (
         data jsonb NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
         recorded_at timestamptz NOT NULL,
-        PRIMARY KEY (stream_id, version)
+        stream_type text COLLATE "C" NOT NULL,
+        schema_version int NOT NULL DEFAULT 1,
+        PRIMARY KEY (stream_id, stream_type, version)
+    )
+    """,
+    """
+    CREATE TABLE snapshots (
+        stream_id text COLLATE "C" NOT NULL,
+        stream_type text COLLATE "C" NOT NULL,
+        version int NOT NULL,
+        schema text COLLATE "C" NOT NULL,
+        state json NOT NULL,
+        PRIMARY KEY (stream_id, stream_type)
     )
     """,
     *POSITIONS_DDL,
@@ -45,46 +59,80 @@ APPEND = text(
     WITH requested AS (
         SELECT * FROM unnest(:stream_ids, :expected, :counts) AS requested (stream_id, expected, count)
     ), opened AS (
-        INSERT INTO event_streams (stream_id, version)
-        SELECT stream_id, count FROM requested WHERE expected = 0 ORDER BY stream_id COLLATE "C"
+        INSERT INTO event_streams (stream_id, stream_type, version)
+        SELECT stream_id, :stream_type, count FROM requested WHERE expected = 0 ORDER BY stream_id COLLATE "C"
         ON CONFLICT DO NOTHING
         RETURNING stream_id
     ), locked AS (
         SELECT stream_id FROM event_streams JOIN requested USING (stream_id)
-         WHERE requested.expected > 0 ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
+         WHERE stream_type = :stream_type AND requested.expected > 0
+         ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
     ), moved AS (
         UPDATE event_streams SET version = event_streams.version + requested.count
           FROM requested JOIN locked USING (stream_id)
-         WHERE event_streams.stream_id = requested.stream_id AND event_streams.version = requested.expected
+         WHERE event_streams.stream_id = requested.stream_id AND stream_type = :stream_type
+           AND event_streams.version = requested.expected
         RETURNING event_streams.stream_id
     ), winners AS (
         SELECT stream_id FROM opened UNION ALL SELECT stream_id FROM moved
     ), added AS (
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)
-        SELECT event.stream_id, event.version, event.type, event.data::jsonb, event.traceparent, event.recorded_at
-          FROM unnest(:event_stream_ids, :versions, :types, :data, :traceparents, :recorded_at)
-               AS event (stream_id, version, type, data, traceparent, recorded_at)
+        INSERT INTO events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
+        SELECT stream_id, :stream_type, version, type, schema_version, data::jsonb, traceparent, recorded_at
+          FROM unnest(:event_stream_ids, :versions, :types, :schema_versions, :data, :traceparents, :recorded_at)
+               AS event (stream_id, version, type, schema_version, data, traceparent, recorded_at)
           JOIN winners USING (stream_id)
-         ORDER BY event.stream_id COLLATE "C", event.version
+         ORDER BY stream_id COLLATE "C", version
         RETURNING stream_id, sequence
     )
     SELECT stream_id, max(sequence) FROM added GROUP BY stream_id
     """
 ).bindparams(
+    bindparam("stream_type", type_=Text),
     *text_arrays("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
-    *integer_arrays("expected", "counts", "versions"),
+    *integer_arrays("expected", "counts", "versions", "schema_versions"),
     *timestamp_arrays("recorded_at"),
 )
 
-_COLUMNS = "SELECT sequence, stream_id, version, type, data::text, traceparent, recorded_at FROM events"
-
-# Selects complete streams, oldest event first.
-LOAD = text(_COLUMNS + " WHERE stream_id = ANY(:stream_ids) ORDER BY stream_id, version").bindparams(
-    *text_arrays("stream_ids")
+# The fields of `StoredEvent`.
+_COLUMNS = (
+    "sequence, stream_id, events.version, type, data::text, traceparent, recorded_at, stream_type, schema_version"
 )
 
+# Selects complete streams, oldest event first.
+LOAD = text(
+    f"SELECT {_COLUMNS} FROM events WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type ORDER BY sequence"  # noqa: S608
+).bindparams(*text_arrays("stream_ids"))
+
+# Selects each stream from its snapshot onwards. The snapshot's state comes with the last event that it includes.
+LOAD_FROM_SNAPSHOTS = text(
+    f"""
+    SELECT tail.*, CASE WHEN tail.version = snapshots.version THEN snapshots.state::text END
+      FROM unnest(:stream_ids) AS wanted (id)
+      LEFT JOIN snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
+     CROSS JOIN LATERAL (
+           SELECT {_COLUMNS} FROM events
+            WHERE stream_id = id AND stream_type = :stream_type AND events.version >= coalesce(snapshots.version, 0)
+           ) AS tail
+     ORDER BY sequence
+    """  # noqa: S608  (constants)
+).bindparams(*text_arrays("stream_ids"))
+SAVE_SNAPSHOTS = text(
+    """
+    INSERT INTO snapshots (stream_id, stream_type, version, schema, state)
+    SELECT stream_id, :stream_type, version, :schema, state::json
+      FROM unnest(:stream_ids, :versions, :states) AS new (stream_id, version, state)
+    ON CONFLICT (stream_id, stream_type) DO UPDATE
+       SET version = excluded.version, schema = excluded.schema, state = excluded.state
+    """
+).bindparams(*text_arrays("stream_ids", "states"), *integer_arrays("versions"))
+SELECT_VERSIONS = text(
+    "SELECT stream_id, version FROM event_streams WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type"
+).bindparams(*text_arrays("stream_ids"))
+
 # Selects the events between two positions, in order. `settled` must be a watermark read by an earlier statement.
-READ_BETWEEN = text(_COLUMNS + " WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit")
+READ_BETWEEN = text(
+    f"SELECT {_COLUMNS} FROM events WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit"  # noqa: S608
+)
 
 
 class NewEvent(msgspec.Struct, frozen=True):
@@ -94,6 +142,7 @@ class NewEvent(msgspec.Struct, frozen=True):
     data: bytes
     recorded_at: datetime
     traceparent: str = ""
+    schema_version: int = 1
 
 
 class AppendRequest(msgspec.Struct, frozen=True):
@@ -102,6 +151,13 @@ class AppendRequest(msgspec.Struct, frozen=True):
     stream_id: str
     expected_version: int
     events: Sequence[NewEvent]
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    """The JSON state of an aggregate after the event with `version`."""
+
+    version: int
+    state: str
 
 
 class AppendResult(msgspec.Struct, frozen=True):
@@ -117,8 +173,8 @@ class VersionConflictResult(msgspec.Struct, frozen=True):
     stream_id: str
 
 
-class RecordedEvent(msgspec.Struct, frozen=True):
-    """An event read from the event store, with its global `position` and its `version` within its stream."""
+class StoredEvent(msgspec.Struct, frozen=True):
+    """A row of the event store, with its global `position` and its `version` within its stream."""
 
     position: int
     stream_id: str
@@ -127,6 +183,8 @@ class RecordedEvent(msgspec.Struct, frozen=True):
     data: str
     traceparent: str
     recorded_at: datetime
+    stream_type: str
+    schema_version: int
 
 
 class EventPage(msgspec.Struct, frozen=True):
@@ -139,19 +197,24 @@ class EventPage(msgspec.Struct, frozen=True):
         newest: The last allocated position. Events above `settled` may still be uncommitted.
     """
 
-    events: Sequence[RecordedEvent]
+    events: Sequence[StoredEvent]
     reached: int
     settled: int
     newest: int
 
 
 class PostgresEventStore:
-    """An append-only event store in PostgreSQL that runs inside the caller's transaction."""
+    """An append-only event store in PostgreSQL that runs inside the caller's transaction.
+
+    A stream is identified by its type, which is the aggregate's name, and its id.
+    """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def append(self, appends: Sequence[AppendRequest]) -> Sequence[AppendResult | VersionConflictResult]:
+    async def append(
+        self, stream_type: str, appends: Sequence[AppendRequest]
+    ) -> Sequence[AppendResult | VersionConflictResult]:
         """Append events to several event store streams, each only if it is at its expected version.
 
         Each request must name a different stream and contain at least one event.
@@ -165,17 +228,46 @@ class PostgresEventStore:
             "each stream may appear only once per append"
         )
         assert all(append.events for append in appends), "each append request needs at least one event"
-        rows = await self._connection.execute(APPEND, _append_columns(appends))
+        rows = await self._connection.execute(APPEND, {"stream_type": stream_type, **_append_columns(appends)})
         positions = {row[0]: row[1] for row in rows}
         return [_to_append_result(append, positions) for append in appends]
 
-    async def load(self, stream_ids: Collection[str]) -> Mapping[str, Sequence[RecordedEvent]]:
+    async def load(self, stream_type: str, stream_ids: Collection[str]) -> Mapping[str, Sequence[StoredEvent]]:
         """Load all events of each event store stream in `stream_ids`, oldest first, omitting unknown streams."""
-        streams: dict[str, list[RecordedEvent]] = {}
+        streams: dict[str, list[StoredEvent]] = {}
         if stream_ids:
-            for event in _to_events(await self._connection.execute(LOAD, {"stream_ids": list(stream_ids)})):
+            params = {"stream_type": stream_type, "stream_ids": list(stream_ids)}
+            for event in _to_events(await self._connection.execute(LOAD, params)):
                 streams.setdefault(event.stream_id, []).append(event)
         return streams
+
+    async def load_from_snapshots(
+        self, stream_type: str, stream_ids: Collection[str], schema: str
+    ) -> Mapping[str, tuple[str | None, Sequence[StoredEvent]]]:
+        """Load each stream's snapshot state and its events, starting with the last one that the snapshot includes.
+
+        A stream without a snapshot of this `schema` has the state None and all of its events.
+        """
+        params = {"stream_type": stream_type, "stream_ids": list(set(stream_ids)), "schema": schema}
+        streams: dict[str, tuple[str | None, list[StoredEvent]]] = {}
+        for *columns, state in await self._connection.execute(LOAD_FROM_SNAPSHOTS, params):
+            event = StoredEvent(*columns)
+            streams.setdefault(event.stream_id, (state, []))[1].append(event)
+        return streams
+
+    async def save_snapshots(self, stream_type: str, schema: str, snapshots: Mapping[str, Snapshot]) -> None:
+        """Replace the snapshots of streams, by stream id. The caller must have appended to these streams."""
+        params = {
+            "stream_ids": list(snapshots),
+            "versions": [snapshot.version for snapshot in snapshots.values()],
+            "states": [snapshot.state for snapshot in snapshots.values()],
+        }
+        await self._connection.execute(SAVE_SNAPSHOTS, {"stream_type": stream_type, "schema": schema, **params})
+
+    async def get_versions(self, stream_type: str, stream_ids: Collection[str]) -> Mapping[str, int]:
+        """Return the current version of each stream that exists."""
+        params = {"stream_type": stream_type, "stream_ids": list(stream_ids)}
+        return {row[0]: row[1] for row in await self._connection.execute(SELECT_VERSIONS, params)}
 
     async def read_after(self, position: int, limit: int) -> EventPage:
         """Read up to `limit` events after an event store position, stopping before any possibly uncommitted one."""
@@ -210,6 +302,7 @@ def _event_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
         "event_stream_ids": [stream_id for stream_id, _, _ in events],
         "versions": [version for _, version, _ in events],
         "types": [event.type for _, _, event in events],
+        "schema_versions": [event.schema_version for _, _, event in events],
         "data": [event.data.decode() for _, _, event in events],
         "traceparents": [event.traceparent for _, _, event in events],
         "recorded_at": [event.recorded_at for _, _, event in events],
@@ -223,5 +316,5 @@ def _to_append_result(append: AppendRequest, positions: Mapping[str, int]) -> Ap
     return AppendResult(append.expected_version + len(append.events), position)
 
 
-def _to_events(rows: Iterable[Any]) -> list[RecordedEvent]:
-    return [RecordedEvent(*row) for row in rows]
+def _to_events(rows: Iterable[Any]) -> list[StoredEvent]:
+    return [StoredEvent(*row) for row in rows]

@@ -2,9 +2,10 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Generic, TypeVar, cast, overload
 
@@ -15,6 +16,12 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.db.schema import check_schema
+from dockyard.eventsourcing.admin import PROJECTION_SERVICE, ProjectionAdmin
+from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
+from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
+from dockyard.eventsourcing.projection import Projection, for_each_event
+from dockyard.eventsourcing.repository import Repository
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
@@ -48,10 +55,12 @@ from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition
 from dockyard.transaction import Transaction
+from dockyard.v1 import projections_pb2_grpc
 from dockyard.v1.messages_pb2_grpc import add_MessageServiceServicer_to_server
 
 S = TypeVar("S", bound=ServiceSettings)
 T = TypeVar("T")
+A = TypeVar("A", bound=Aggregate)
 HandlerT = TypeVar("HandlerT", bound=EventHandler)
 BatchHandlerT = TypeVar("BatchHandlerT", bound=BatchEventHandler)
 
@@ -127,6 +136,7 @@ class Service(Generic[S]):
         self.app.router.route_class = StrictJsonRoute
         self._resources: list[Resource[Any]] = []
         self._servicers: list[_Servicer] = []
+        self._repositories: dict[type[Aggregate], Repository[Any]] = {}
         self._context: ServiceContext | None = None
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
@@ -235,6 +245,56 @@ class Service(Generic[S]):
             return handler
 
         return register
+
+    def repository(self, cls: type[A]) -> Repository[A]:
+        """Declare read access to the event-sourced aggregates of one class: state, history and waiting for changes."""
+        if cls not in self._repositories:
+            self._repositories[cls] = Repository(cls, lambda: self.context)
+            self.resource(self._repositories[cls].open)
+        return self._repositories[cls]
+
+    def projection(
+        self, *, of: type[Aggregate] | Sequence[type[Aggregate]], tables: Sequence[Any], name: str = ""
+    ) -> Callable[[ProjectionHandler], Projection]:
+        """Declare a read model (CQRS): `async def handler(session: AsyncSession, event: RecordedEvent) -> None`.
+
+        The handler gets the events in the order in which they were stored. Its writes commit together with the
+        projection's checkpoint, so each event takes effect once. If it raises, that aggregate's events are retried with
+        backoff, and the other aggregates continue. See `dockyard.eventsourcing` for an example.
+
+        Args:
+            of: The aggregate class, or classes, whose events the handler gets.
+            tables: All SQLAlchemy models or tables that the handler writes. Nothing else may write them, because a
+                rebuild replaces them.
+            name: The name of the checkpoint. Defaults to the function's name. A new name starts from the first event.
+        """
+        return lambda handler: self._add_projection(name or handler.__name__, of, tables, for_each_event(handler))
+
+    def batch_projection(
+        self, *, of: type[Aggregate] | Sequence[type[Aggregate]], tables: Sequence[Any], name: str = ""
+    ) -> Callable[[ProjectionBatchHandler], Projection]:
+        """Declare a `projection` whose handler takes `(connection, events)`, up to 500 events, for set-based SQL."""
+        return lambda handler: self._add_projection(name or handler.__name__, of, tables, handler)
+
+    def _add_projection(
+        self,
+        name: str,
+        of: type[Aggregate] | Sequence[type[Aggregate]],
+        tables: Sequence[Any],
+        handler: ProjectionBatchHandler,
+    ) -> Projection:
+        projection = Projection(name, of, tables, handler, lambda: self.context)
+        self._projection_admin.add(projection)
+        self.resource(projection.open)
+        return projection
+
+    @cached_property
+    def _projection_admin(self) -> ProjectionAdmin:
+        admin = ProjectionAdmin(lambda: self.context)
+        self.admin_app.include_router(admin.create_router())
+        register = projections_pb2_grpc.add_ProjectionServiceServicer_to_server
+        self.add_servicer(PROJECTION_SERVICE, lambda: admin, register, admin=True)
+        return admin
 
     def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.

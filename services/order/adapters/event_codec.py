@@ -9,12 +9,12 @@ from google.protobuf.message import Message
 from msgspec.structs import replace
 
 from dockyard.choreography.event_mapping import CHECKOUTS_TOPIC
-from dockyard.eventsourcing.codec import EventCodec
-from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.eventsourcing.store import StoredEvent
 from dockyard.grpc.protobuf_mapping import to_message, to_timestamp
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.runtime.clock import IdGenerator
 from order import domain
+from order.adapters.json_codec import EventCodec
 from order.ports import OrderStreamAppend
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
@@ -26,7 +26,7 @@ SOURCE = "/services/order"
 DECODE_ERRORS = (LookupError, AssertionError, msgspec.MsgspecError)
 
 
-def decode_order(events: Sequence[RecordedEvent]) -> domain.Order:
+def decode_order(events: Sequence[StoredEvent]) -> domain.Order:
     """Rebuild an order from its stored events, oldest first, and set its position to that of the last event.
 
     Raises one of `DECODE_ERRORS` if the events cannot be decoded, for example because a newer release wrote them.

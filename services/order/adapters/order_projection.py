@@ -12,7 +12,7 @@ from sqlalchemy import text
 
 from dockyard.db.batch_sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
-from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.eventsourcing.store import StoredEvent
 from order.adapters.event_codec import CODEC
 from order.domain import Address, Order, OrderPlaced, OrderStatus, create_order, evolve
 from shop.money import Money
@@ -59,10 +59,10 @@ SELECT_STATUSES = text(
 ).bindparams(*text_arrays("order_ids"))
 
 
-async def apply_events(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+async def apply_events(connection: Connection, events: Sequence[StoredEvent]) -> None:
     """Apply a batch of order events to the read model, with at most one insert and one update statement."""
     placed: dict[str, Order] = {}
-    changed: dict[str, list[RecordedEvent]] = {}
+    changed: dict[str, list[StoredEvent]] = {}
     for recorded in events:
         if recorded.version == 1:
             event = CODEC.decode(recorded.type, recorded.data)
@@ -80,7 +80,7 @@ async def apply_events(connection: Connection, events: Sequence[RecordedEvent]) 
         await connection.execute(UPSERT_ORDERS, _insert_columns(list(placed.values())))
 
 
-async def _update_existing(connection: Connection, changed: Mapping[str, Sequence[RecordedEvent]]) -> None:
+async def _update_existing(connection: Connection, changed: Mapping[str, Sequence[StoredEvent]]) -> None:
     rows = await connection.execute(SELECT_STATUSES, {"order_ids": list(changed)})
     before = {order_id: (status, reason, version) for order_id, status, reason, version in rows}
     after = [_apply_new_events(order_id, *before[order_id], events) for order_id, events in changed.items()]
@@ -90,7 +90,7 @@ async def _update_existing(connection: Connection, changed: Mapping[str, Sequenc
 
 
 def _apply_new_events(
-    order_id: str, status: str, reason: str, version: int, events: Sequence[RecordedEvent]
+    order_id: str, status: str, reason: str, version: int, events: Sequence[StoredEvent]
 ) -> tuple[str, str, str, datetime, int]:
     """Apply an order's events newer than `version` to its read model row, and return the new column values."""
     order = _build_partial_order(order_id, OrderStatus(status), reason, version, events[-1].recorded_at)

@@ -15,8 +15,8 @@ from dockyard.db.batch_sql import text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing.position import START_POSITION
-from dockyard.eventsourcing.projection import Projector
-from dockyard.eventsourcing.store import PostgresEventStore, RecordedEvent
+from dockyard.eventsourcing.projector import Projector
+from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.runtime.request_context import current_request
 from dockyard.telemetry.logs import get_logger
 from order.adapters.event_codec import DECODE_ERRORS, decode_order
@@ -170,10 +170,10 @@ class PostgresOrderQueries:
             return projected.view
         return to_order_view(order, projected.view.parked_reason) if order else projected.view
 
-    async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
+    async def get_events(self, order_id: str) -> Sequence[StoredEvent]:
         """Return all stored events of an order, oldest first, or raise `NotFoundError`."""
         async with self._database.read() as connection:
-            streams = await PostgresEventStore(connection).load([order_id])
+            streams = await PostgresEventStore(connection).load("Order", [order_id])
         events = streams.get(order_id)
         if not events:
             raise NotFoundError(f"order {order_id} not found")
@@ -190,7 +190,7 @@ class PostgresOrderQueries:
     async def load_many(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
         """Rebuild orders from their events, by id. Unknown ids are omitted and unreadable orders map to None."""
         async with self._database.read() as connection:
-            streams = await PostgresEventStore(connection).load(order_ids)
+            streams = await PostgresEventStore(connection).load("Order", order_ids)
         return {order_id: _decode_or_none(events) for order_id, events in streams.items()}
 
     async def load_decided_or_aborted(self, order_ids: Sequence[str]) -> Sequence[Order]:
@@ -227,7 +227,7 @@ class PostgresOrderQueries:
             return str(await connection.scalar(SELECT_PARKED_REASON, {"order_id": order_id}) or "")
 
 
-def _decode_or_raise(events: Sequence[RecordedEvent]) -> Order:
+def _decode_or_raise(events: Sequence[StoredEvent]) -> Order:
     """Rebuild an order from its stored events, or raise `UnavailableError` if they cannot be decoded.
 
     The error is retriable because a replica that runs a newer release may have written the events, and can read them.
@@ -242,7 +242,7 @@ def _decode_or_raise(events: Sequence[RecordedEvent]) -> Order:
         ) from error
 
 
-def _decode_or_none(events: Sequence[RecordedEvent]) -> Order | None:
+def _decode_or_none(events: Sequence[StoredEvent]) -> Order | None:
     try:
         return _decode_or_raise(events)
     except UnavailableError:

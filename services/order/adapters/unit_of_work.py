@@ -16,7 +16,7 @@ from dockyard.eventsourcing.store import (
     AppendResult,
     NewEvent,
     PostgresEventStore,
-    RecordedEvent,
+    StoredEvent,
     VersionConflictResult,
 )
 from dockyard.messaging.outbox import Outbox
@@ -63,18 +63,19 @@ class PostgresOrderRepository:
         self._committed = committed
 
     async def load(self, order_ids: Collection[str]) -> Mapping[str, Order]:
-        streams = await self._store.load(sorted(order_ids))
+        streams = await self._store.load("Order", sorted(order_ids))
         return {order_id: decode_order(events) for order_id, events in streams.items()}
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
         """Return those of `order_ids` whose stored order events this replica cannot decode."""
-        streams = await self._store.load(sorted(order_ids))
+        streams = await self._store.load("Order", sorted(order_ids))
         return {order_id for order_id, events in streams.items() if not _is_readable(events)}
 
     async def append(self, appends: Sequence[OrderStreamAppend]) -> Sequence[Order | None]:
         if not appends:
             return []
         outcomes = await self._store.append(
+            "Order",
             [
                 AppendRequest(
                     append.after.order_id,
@@ -82,7 +83,7 @@ class PostgresOrderRepository:
                     [NewEvent(*CODEC.encode(event), event.at, append.traceparent) for event in append.events],
                 )
                 for append in appends
-            ]
+            ],
         )
         stored = [
             append for append, outcome in zip(appends, outcomes, strict=True) if isinstance(outcome, AppendResult)
@@ -100,7 +101,7 @@ class PostgresOrderRepository:
         return orders
 
 
-def _is_readable(events: Sequence[RecordedEvent]) -> bool:
+def _is_readable(events: Sequence[StoredEvent]) -> bool:
     try:
         decode_order(events)
     except DECODE_ERRORS:

@@ -17,13 +17,13 @@ SERVICES_DIR = Path(__file__).parents[3] / "services"
 # A confirmed order for two lamps, with its deduction, charge, shipment and read model row.
 CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (
-        "INSERT INTO event_streams VALUES ('ord_1', 2)",
+        "INSERT INTO event_streams VALUES ('ord_1', 2, 'Order')",
         """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at) VALUES
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type) VALUES
         ('ord_1', 1, 'OrderPlaced', '{"lines": [{"sku": "lamp", "quantity": 2, "unit_price": null}],
                                       "total": {"minor_units": 9800, "currency": "EUR"},
-                                      "coordination": "tcc", "customer_id": "ada"}', '', now()),
-        ('ord_1', 2, 'OrderConfirmed', '{}', '', now())
+                                      "coordination": "tcc", "customer_id": "ada"}', '', now(), 'Order'),
+        ('ord_1', 2, 'OrderConfirmed', '{}', '', now(), 'Order')
         """,
         """
         INSERT INTO order_view VALUES
@@ -312,8 +312,8 @@ async def test_unresolved_prepared_transaction_is_found_in_any_database(database
 EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (
         """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)
-        SELECT 'ord_1' || n, version, type, data, '', now() FROM events, generate_series(10, 29) AS n
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        SELECT 'ord_1' || n, version, type, data, '', now(), stream_type FROM events, generate_series(10, 29) AS n
         """,
         """
         INSERT INTO order_view

@@ -3,15 +3,16 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from dockyard.db.database import Database
+from dockyard.db.schema import migrate
 from tests.conftest import DatabaseFactory
-from tests.integration.eventsourcing.event_store_helpers import create_schema
+from tests.integration.eventsourcing.trips import TripService, run_trips
 
 
 @pytest_asyncio.fixture
 async def url(make_database: DatabaseFactory) -> str:
     """Create a database with the event store and projection tables, and return its URL."""
     url = await make_database("events")
-    await create_schema(url)
+    await migrate(url)
     return url
 
 
@@ -20,3 +21,9 @@ async def database(url: str) -> AsyncIterator[Database]:
     database = Database.open(url, 8, "test")
     yield database
     await database.close()
+
+
+@pytest_asyncio.fixture
+async def trips(url: str) -> AsyncIterator[TripService]:
+    async with run_trips(url) as trips:
+        yield trips

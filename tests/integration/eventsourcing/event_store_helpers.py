@@ -8,9 +8,7 @@ import asyncpg
 
 from dockyard.db.database import Database
 from dockyard.eventsourcing.position import START_POSITION
-from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
 from dockyard.eventsourcing.store import (
-    EVENTS_DDL,
     AppendRequest,
     AppendResult,
     EventPage,
@@ -20,10 +18,6 @@ from dockyard.eventsourcing.store import (
 )
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
-
-
-async def create_schema(url: str) -> None:
-    await execute_all(url, *EVENTS_DDL, *PROJECTIONS_DDL)
 
 
 async def execute_all(url: str, *statements: str) -> None:
@@ -42,7 +36,7 @@ async def append_events(
     """
     async with database.transaction() as connection:
         events = [NewEvent(type_, b"{}", NOON) for type_ in types or ("Placed",)]
-        (outcome,) = await PostgresEventStore(connection).append([AppendRequest(stream_id, after, events)])
+        (outcome,) = await PostgresEventStore(connection).append("Trip", [AppendRequest(stream_id, after, events)])
     return outcome
 
 
@@ -72,6 +66,6 @@ async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.
 def insert_event_sql(stream_id: str, version: int = 1) -> str:
     """Return an SQL statement that inserts one test event into the event store's table."""
     return (
-        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"  # noqa: S608  (test constants)
-        f" VALUES ('{stream_id}', {version}, 'Placed', '{{}}', '', now())"
+        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)"  # noqa: S608  (test constants)
+        f" VALUES ('{stream_id}', {version}, 'Placed', '{{}}', '', now(), 'Trip')"
     )

@@ -11,9 +11,10 @@ from sqlalchemy import text
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard.eventsourcing import projection, projection_updater
-from dockyard.eventsourcing.projection import Projector
-from dockyard.eventsourcing.store import RecordedEvent
+from dockyard.eventsourcing import projection_updater
+from dockyard.eventsourcing import projector as projection
+from dockyard.eventsourcing.projector import Projector
+from dockyard.eventsourcing.store import StoredEvent
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
@@ -31,7 +32,6 @@ TABLE = """
 """
 INSERT_ROW = text("INSERT INTO shown (stream_id, version, weight) VALUES (:stream_id, :version, :weight)")
 SELECT_ROWS = text("SELECT stream_id || ' ' || version FROM shown ORDER BY number")
-SELECT_LAST_VERSION = text("SELECT coalesce(max(version), 0) FROM shown WHERE stream_id = :stream_id")
 
 
 class SampleProjection:
@@ -44,12 +44,10 @@ class SampleProjection:
         self.database = database
         self.known_types = {"Placed", "Confirmed", *known_types}
         self.is_unavailable = False
-        self.projector = Projector(database, "shown", self.apply, SystemClock(), lambda: is_leader)
+        self.projector = Projector(database, "shown", ["Trip"], self.apply, SystemClock(), lambda: is_leader)
 
-    async def apply(self, connection: Connection, events: Sequence[RecordedEvent]) -> None:
+    async def apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         for event in events:
-            if event.version <= (await connection.scalar(SELECT_LAST_VERSION, {"stream_id": event.stream_id}) or 0):
-                continue
             weight = {"Heavy": 5000, "Immense": 2**70}.get(event.type, 1)
             assert weight > 1 or event.type in self.known_types, event.type
             values = {"stream_id": event.stream_id, "version": event.version, "weight": weight}
@@ -128,7 +126,7 @@ async def test_a_follower_reports_no_lag_while_the_leader_keeps_up(
     database: Database, sample: SampleProjection
 ) -> None:
     clock = ManualClock()
-    follower = Projector(database, "shown", sample.apply, clock, lambda: False)
+    follower = Projector(database, "shown", ["Trip"], sample.apply, clock, lambda: False)
     await append_events(database, "a")
     await follower.step()
     await append_events(database, "b")

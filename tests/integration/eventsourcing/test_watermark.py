@@ -10,6 +10,7 @@ import pytest
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
+from dockyard.db.schema import migrate
 from dockyard.eventsourcing.store import (
     AppendRequest,
     AppendResult,
@@ -21,7 +22,6 @@ from tests.conftest import DatabaseFactory
 from tests.integration.eventsourcing.event_store_helpers import (
     NOON,
     append_events,
-    create_schema,
     insert_event_sql,
     open_transaction,
     read_page,
@@ -113,7 +113,7 @@ async def test_writers_in_another_database_do_not_block_readers(
     make_database: DatabaseFactory, database: Database
 ) -> None:
     other = await make_database("other")
-    await create_schema(other)
+    await migrate(other)
     async with open_transaction(other, insert_event_sql("elsewhere")):
         await append_events(database, "quick")
         assert await visible_events(database) == ["quick 1"]
@@ -170,7 +170,9 @@ async def write(database: Database, progress: ConcurrentWritersState, number: in
         async with database.transaction() if commits else rolled_back(database) as connection:
             for stream_id, version in appends:
                 event = NewEvent("Placed", b"{}", NOON)
-                (outcome,) = await PostgresEventStore(connection).append([AppendRequest(stream_id, version, [event])])
+                (outcome,) = await PostgresEventStore(connection).append(
+                    "Trip", [AppendRequest(stream_id, version, [event])]
+                )
                 if isinstance(outcome, AppendResult):
                     added.add((stream_id, version + 1))
         if commits:
@@ -196,9 +198,10 @@ async def test_a_version_conflict_in_a_batch_affects_only_its_stream(database: D
     async with database.transaction() as connection:
         store = PostgresEventStore(connection)
         outcomes = await store.append(
-            [AppendRequest("a", 1, [event, event]), AppendRequest("b", 0, [event]), AppendRequest("c", 5, [event])]
+            "Trip",
+            [AppendRequest("a", 1, [event, event]), AppendRequest("b", 0, [event]), AppendRequest("c", 5, [event])],
         )
-        streams = await store.load(["a", "b", "c"])
+        streams = await store.load("Trip", ["a", "b", "c"])
     assert [type(outcome) for outcome in outcomes] == [AppendResult, AppendResult, VersionConflictResult]
     assert {name: [recorded.version for recorded in events] for name, events in streams.items()} == {
         "a": [1, 2, 3],

@@ -37,7 +37,12 @@ async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
 @pytest_asyncio.fixture
 async def admin_api(orders: OrderHarness) -> AsyncIterator[httpx.AsyncClient]:
     rebuild = ProjectionRebuilder(
-        orders.url, order_projection.PROJECTION_NAME, order_projection.apply_events, SystemClock()
+        orders.url,
+        order_projection.PROJECTION_NAME,
+        ["Order"],
+        ["order_view"],
+        order_projection.apply_events,
+        SystemClock(),
     )
     async with serve_http(create_admin_app("order", routers=[http_projections.create_router(rebuild)])) as client:
         yield client
@@ -84,7 +89,14 @@ async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
 
 async def test_rebuild_is_available_over_grpc(orders: OrderHarness) -> None:
     servicer = ProjectionRebuildServicer(
-        ProjectionRebuilder(orders.url, order_projection.PROJECTION_NAME, order_projection.apply_events, SystemClock())
+        ProjectionRebuilder(
+            orders.url,
+            order_projection.PROJECTION_NAME,
+            ["Order"],
+            ["order_view"],
+            order_projection.apply_events,
+            SystemClock(),
+        )
     )
 
     def add(server: grpc.aio.Server) -> None:

@@ -16,7 +16,7 @@ from dockyard.cluster.membership import ClusterMembership
 from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.db.database import Database
 from dockyard.errors import DockyardError
-from dockyard.eventsourcing.projection import Projector
+from dockyard.eventsourcing.projector import Projector
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import IdGenerator, SystemClock
@@ -65,7 +65,9 @@ class OrderHarness:
         self.command_batcher: Batcher[OrderCommand, OrderWriteResult] = Batcher(
             "test", self.handlers.execute, key=lambda command: command.order_id
         )
-        self.projector = Projector(database, order_projection.PROJECTION_NAME, order_projection.apply_events, clock)
+        self.projector = Projector(
+            database, order_projection.PROJECTION_NAME, ["Order"], order_projection.apply_events, clock
+        )
         self.queries = PostgresOrderQueries(database, self.projector, catch_up_timeout_seconds=CATCH_UP_TIMEOUT_SECONDS)
         self.checkout_handler = CheckoutEventHandler(self.uow_factory, clock)
         self.shipment_handler = ShipmentEventHandler(self.uow_factory)
@@ -113,8 +115,8 @@ class OrderHarness:
     async def append_unknown_event(self, order_id: str) -> None:
         """Append an event of an unknown type to an order's event stream, as a newer release might."""
         await self.rows(
-            "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"
-            " VALUES ($1, 2, 'OrderTeleported', '{}', '', now())",
+            "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)"
+            " VALUES ($1, 2, 'OrderTeleported', '{}', '', now(), 'Order')",
             order_id,
         )
 

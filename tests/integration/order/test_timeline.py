@@ -319,8 +319,8 @@ async def test_unfinished_naive_order_is_blocked_since_its_last_activity(harness
 async def test_purged_history_appears_as_a_placeholder(harness: TimelineHarness, coordination: str) -> None:
     order_id = await harness.place(coordination)
     await harness.rows(
-        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"
-        " SELECT stream_id, 2, 'OrderConfirmed', jsonb_build_object('at', data->'at'), '', now()"
+        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)"
+        " SELECT stream_id, 2, 'OrderConfirmed', jsonb_build_object('at', data->'at'), '', now(), 'Order'"
         "   FROM events WHERE stream_id = $1",
         order_id,
     )

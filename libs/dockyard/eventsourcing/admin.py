@@ -1,0 +1,117 @@
+"""The admin API, in REST and gRPC, that lists a service's projections and rebuilds their read models."""
+
+from collections.abc import Callable
+from typing import Annotated, Any
+
+import grpc
+from fastapi import APIRouter, Depends, Path
+from pydantic import Field
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import NotFoundError
+from dockyard.eventsourcing.projection import NAME_PATTERN, Projection
+from dockyard.eventsourcing.rebuild import SELECT_PROGRESS, RebuildProgress
+from dockyard.grpc.protobuf_mapping import to_message
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
+from dockyard.v1 import projections_pb2, projections_pb2_grpc
+from dockyard.validation import IDEMPOTENCY_KEY
+
+PROJECTION_SERVICE = projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class _ProgressOut(ResponseBody):
+    position: int = Field(description="The event store position that the read model has reached.")
+    newest: int = Field(description="The last position in the event store.")
+    quarantined_streams: int = Field(
+        description="The number of aggregates whose events could not be applied. They are retried later."
+    )
+
+
+class ProjectionOut(_ProgressOut):
+    """A projection and the progress of its read model."""
+
+    name: str
+
+
+class ProjectionListOut(ResponseBody):
+    """The projections of a service."""
+
+    projections: list[ProjectionOut]
+
+
+class RebuildProgressOut(_ProgressOut):
+    """The progress of a read model that is being rebuilt."""
+
+    is_done: bool = Field(
+        description="True once the new read model is live. Until then, repeat the request with the same key."
+    )
+
+
+class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
+    """The operators' API for the projections of one service. It is also the gRPC servicer."""
+
+    def __init__(self, get_context: Callable[[], ServiceContext]) -> None:
+        self._get_context = get_context
+        self._projections: dict[str, Projection] = {}
+
+    def add(self, projection: Projection) -> None:
+        """Register a projection. Raises `ValueError` if its name is taken."""
+        if self._projections.setdefault(projection.name, projection) is not projection:
+            raise ValueError(f"the service already has a projection named {projection.name}")
+
+    def create_router(self) -> APIRouter:
+        """Create the admin routes under `/v1/projections`."""
+        routes = APIRouter(prefix="/v1/projections", tags=["projections"], route_class=StrictJsonRoute)
+
+        @routes.get("")
+        async def list_projections() -> ProjectionListOut:
+            """List the service's read models and how far each has caught up with the event store."""
+            return ProjectionListOut(projections=await self._list())
+
+        @routes.post("/{name}/rebuild")
+        async def rebuild_projection(
+            name: Annotated[
+                str, Path(pattern=f"^{NAME_PATTERN.pattern}$", description="A name from `GET /v1/projections`.")
+            ],
+            key: Annotated[str, Depends(idempotency_key)],
+        ) -> RebuildProgressOut:
+            """Start or continue the rebuild of a read model, and return its progress.
+
+            Each request works for a few seconds at most. Repeat it with the same `Idempotency-Key` until `is_done` is
+            true. The old read model serves queries until then.
+            """
+            return RebuildProgressOut.model_validate(await self._rebuild(name, key))
+
+        return routes
+
+    async def ListProjections(  # noqa: N802  (named in the .proto file)
+        self, request: projections_pb2.ListProjectionsRequest, context: Context
+    ) -> projections_pb2.ListProjectionsResponse:
+        """List the read models and their progress."""
+        projections = [projections_pb2.Projection(**item.model_dump()) for item in await self._list()]
+        return projections_pb2.ListProjectionsResponse(projections=projections)
+
+    async def RebuildProjection(  # noqa: N802  (named in the .proto file)
+        self, request: projections_pb2.RebuildProjectionRequest, context: Context
+    ) -> projections_pb2.RebuildProjectionResponse:
+        """Start or continue the rebuild of a read model."""
+        progress = await self._rebuild(request.name, IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key))
+        return to_message(projections_pb2.RebuildProjectionResponse, progress)
+
+    async def _list(self) -> list[ProjectionOut]:
+        projections = []
+        async with self._get_context().database.read() as connection:
+            for name in self._projections:
+                position, newest, count = (await connection.execute(SELECT_PROGRESS, {"view": name})).one()
+                projections.append(
+                    ProjectionOut(name=name, position=position, newest=newest, quarantined_streams=count)
+                )
+        return projections
+
+    async def _rebuild(self, name: str, key: str) -> RebuildProgress:
+        if name not in self._projections:
+            raise NotFoundError(f"projection {name[:64]} not found; the service has {', '.join(self._projections)}")
+        return await self._projections[name].rebuild(key)

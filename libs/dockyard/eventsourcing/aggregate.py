@@ -1,0 +1,116 @@
+"""The base class of event-sourced aggregates. It does no I/O, so domain modules can use it."""
+
+from collections.abc import Callable, Iterable, Sequence
+from copy import deepcopy
+from typing import Any, ClassVar, Self
+
+from dockyard.eventsourcing.events import EventCodec
+from dockyard.eventsourcing.snapshots import SnapshotCodec
+
+
+class Aggregate:
+    """An entity whose state is derived from its events (event sourcing).
+
+    Annotate the state as attributes. A method checks the business rules and calls `record`. Only `apply` changes the
+    state, so that replaying the stored events gives the same result::
+
+        class Trip(Aggregate, events=[TripRequested, TripConfirmed]):
+            status: str = "new"
+            price: int = 0
+
+            def confirm(self, price: int) -> None:
+                if self.status != "requested":
+                    raise ConflictError(f"the trip is {self.status}")
+                self.record(TripConfirmed(price))
+
+            def apply(self, event: object) -> None:
+                match event:
+                    case TripRequested():
+                        self.status = "requested"
+                    case TripConfirmed(price=price):
+                        self.status, self.price = "confirmed", price
+
+    Create one with `Trip(trip_id)`, record its first event and pass it to `tx.add`. Change one that you got from
+    `await tx.load(Trip, trip_id)`. The recorded events are stored when the transaction commits.
+
+    The class statement takes these arguments:
+
+    - `events`: the classes of the events that the aggregate records. See `event`.
+    - `name`: the stored name of the aggregate type. Defaults to the class name.
+    - `snapshot_every`: store the annotated attributes after every so many events, so that loading reads only the later
+      events. Defaults to 0, no snapshots.
+    - `snapshot_version`: increase it when `apply` starts to derive a different state from the same events. Older
+      snapshots are then ignored, as they are after an annotation has changed.
+
+    Attributes:
+        id: The aggregate's id, unique within its type.
+        version: The number of events applied.
+        position: The event store position of the last stored event. See `Projection.catch_up`.
+    """
+
+    _type_name: ClassVar[str]
+    _codec: ClassVar[EventCodec]
+    _snapshots: ClassVar[SnapshotCodec | None]
+    # The class attributes that are collections, of which each instance needs its own copy.
+    _mutable_defaults: ClassVar[Sequence[str]]
+
+    def __init_subclass__(
+        cls, *, events: Iterable[type] = (), name: str = "", snapshot_every: int = 0, snapshot_version: int = 1
+    ) -> None:
+        cls._type_name = name or cls.__name__
+        cls._codec = EventCodec(events)
+        cls._snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version) if snapshot_every else None
+        cls._mutable_defaults = tuple(
+            key for key in dir(cls) if not key.startswith("__") and isinstance(getattr(cls, key), list | dict | set)
+        )
+
+    def __init__(self, id: str) -> None:  # noqa: A002  (the attribute's name)
+        self.id = id
+        self.version = 0
+        self.position = 0
+        self._recorded: list[Any] = []
+        self._on_record: Callable[[Any], None] | None = None
+        for name in self._mutable_defaults:
+            setattr(self, name, deepcopy(getattr(self, name)))
+
+    def __repr__(self) -> str:
+        fields = (f"{name}={value!r}" for name, value in vars(self).items() if not name.startswith("_"))
+        return f"{type(self).__name__}({', '.join(fields)})"
+
+    @classmethod
+    def replay(cls, id: str, events: Iterable[object]) -> Self:  # noqa: A002  (the attribute's name)
+        """Build an aggregate from past events without a database, as a unit test does."""
+        aggregate = cls(id)
+        for event in events:
+            aggregate._advance(event)
+        return aggregate
+
+    @property
+    def recorded_events(self) -> Sequence[Any]:
+        """The events that were recorded since this object was created or loaded, oldest first."""
+        return self._recorded
+
+    def apply(self, event: Any) -> None:
+        """Change the state according to one event. Subclasses implement this.
+
+        It also runs for every stored event when the aggregate is loaded, so it must have no other effect.
+        """
+        raise NotImplementedError(f"{type(self).__name__} must implement `apply`")
+
+    def record(self, event: object) -> None:
+        """Apply a new event, which is stored when the aggregate's transaction commits.
+
+        Raises:
+            TypeError: If the class statement does not list the event's class in `events`.
+            RuntimeError: If the aggregate was read from a repository, or its transaction has committed.
+        """
+        if type(event) not in self._codec:
+            raise TypeError(f"add {type(event).__name__} to `events` in the class statement of {type(self).__name__}")
+        self._advance(event)
+        self._recorded.append(event)
+        if self._on_record is not None:
+            self._on_record(event)
+
+    def _advance(self, event: object) -> None:
+        self.apply(event)
+        self.version += 1

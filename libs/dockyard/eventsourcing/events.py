@@ -1,0 +1,131 @@
+"""The stored names and schema versions of domain events, and the conversion of older versions (upcasting)."""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import cached_property
+from types import MappingProxyType
+from typing import Any, TypeVar
+
+import msgspec
+
+from dockyard.payloads import Codec
+
+E = TypeVar("E")
+
+Upcaster = Callable[[dict[str, Any]], dict[str, Any]]
+
+
+@dataclass(frozen=True, slots=True)
+class EventSchema:
+    """The name and version under which an event class is stored, and the upcaster of each older version."""
+
+    name: str
+    version: int = 1
+    upcasters: Mapping[int, Upcaster] = field(default_factory=dict)
+
+
+def event(
+    name: str, *, version: int = 1, upcasters: Mapping[int, Upcaster] = MappingProxyType({})
+) -> Callable[[type[E]], type[E]]:
+    """Declare the name and schema version under which an event class is stored.
+
+    An event is a dataclass, a Pydantic model or a msgspec struct. Without this decorator it is stored under its class
+    name, as version 1. Use the decorator to keep that name when you rename the class, and to change its fields::
+
+        def euros_to_cents(data: dict[str, Any]) -> dict[str, Any]:
+            return {"price_cents": data["price"] * 100}
+
+        @event("TripConfirmed", version=2, upcasters={1: euros_to_cents})
+        @dataclass(frozen=True)
+        class TripConfirmed:
+            price_cents: int
+
+    Stored events never change. An older one is converted each time it is read. A replica cannot read a version that is
+    newer than its own, so it reports such an aggregate as unavailable until it is upgraded.
+
+    Args:
+        name: The stored name, unique among the events of one aggregate.
+        version: The schema version of new events.
+        upcasters: For each older version, a function that converts its JSON object to the next version.
+
+    Raises:
+        ValueError: If `upcasters` does not have exactly the versions from 1 to `version` - 1.
+    """
+    if version < 1 or sorted(upcasters) != list(range(1, version)):
+        raise ValueError(
+            f"event {name} is at version {version} and needs one upcaster for each older version,"
+            f" but has upcasters for {sorted(upcasters)}"
+        )
+
+    def declare(event_class: Any) -> Any:
+        event_class.__event_schema__ = EventSchema(name, version, upcasters)
+        return event_class
+
+    return declare
+
+
+class EventCodec:
+    """A serialiser for the events of one aggregate class."""
+
+    def __init__(self, event_classes: Iterable[type]) -> None:
+        self._by_class: dict[type, tuple[EventSchema, Codec[Any]]] = {
+            cls: (vars(cls).get("__event_schema__") or EventSchema(cls.__name__), Codec(cls)) for cls in event_classes
+        }
+        self._by_name = {schema.name: (schema, codec) for schema, codec in self._by_class.values()}
+        if len(self._by_name) < len(self._by_class):
+            names = sorted(schema.name for schema, _ in self._by_class.values())
+            raise ValueError(f"the events of an aggregate need distinct names, not {names}")
+
+    def __contains__(self, event_class: type) -> bool:
+        return event_class in self._by_class
+
+    def encode(self, domain_event: object) -> tuple[EventSchema, bytes]:
+        """Return an event's schema and its JSON payload."""
+        schema, codec = self._by_class[type(domain_event)]
+        return schema, msgspec.json.encode(codec.to_json(domain_event))
+
+    def decode(self, name: str, version: int, payload: str) -> Any:
+        """Deserialise a stored event, after converting it from `version` to the current schema.
+
+        Raises:
+            LookupError: If the name is unknown, or the version is newer than that of the event's class.
+        """
+        if name not in self._by_name or version > self._by_name[name][0].version:
+            raise LookupError(f"version {version} of event {name} is unknown; a newer release may have written it")
+        schema, codec = self._by_name[name]
+        data = msgspec.json.decode(payload)
+        for older_version in range(version, schema.version):
+            data = schema.upcasters[older_version](data)
+        return codec.from_json(data)
+
+
+@dataclass(frozen=True)
+class RecordedEvent:
+    """An event that was read from the event store. `data` is the event itself.
+
+    Attributes:
+        aggregate_id: The id of the aggregate that recorded the event.
+        version: The aggregate's version after the event. The first event has version 1.
+        position: The event's place among all events of the service. Positions increase, but have gaps.
+        type: The event's stored name.
+        recorded_at: The time of the transaction that recorded the event.
+        traceparent: The W3C trace context in which the event was recorded, or "".
+        json: The payload as it is stored, without upcasting.
+        schema_version: The schema version of `json`.
+    """
+
+    aggregate_id: str
+    version: int
+    position: int
+    type: str
+    recorded_at: datetime
+    traceparent: str
+    json: str
+    schema_version: int
+    _codec: EventCodec = field(repr=False, compare=False)
+
+    @cached_property
+    def data(self) -> Any:
+        """The event as an instance of its class, converted to the current schema version."""
+        return self._codec.decode(self.type, self.schema_version, self.json)

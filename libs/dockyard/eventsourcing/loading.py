@@ -1,0 +1,80 @@
+"""Reconstruction of aggregates from their snapshots and stored events."""
+
+from collections.abc import Collection, Sequence
+from typing import TypeVar
+
+from dockyard.db.connection import Connection
+from dockyard.errors import UnavailableError
+from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.events import RecordedEvent
+from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
+from dockyard.telemetry.logs import get_logger
+
+A = TypeVar("A", bound=Aggregate)
+
+log = get_logger(__name__)
+
+
+async def load_aggregates(
+    connection: Connection, cls: type[A], ids: Collection[str]
+) -> dict[str, A | UnavailableError]:
+    """Load the aggregates that exist, by id, in one query. An unreadable one maps to its error."""
+    store = PostgresEventStore(connection)
+    if cls._snapshots:
+        streams = await store.load_from_snapshots(cls._type_name, ids, cls._snapshots.schema)
+    else:
+        streams = {key: (None, events) for key, events in (await store.load(cls._type_name, ids)).items()}
+    loaded: dict[str, A | UnavailableError] = {}
+    for aggregate_id, (state, events) in streams.items():
+        try:
+            loaded[aggregate_id] = restore(cls, events, state)
+        except UnavailableError as error:
+            loaded[aggregate_id] = error
+    return loaded
+
+
+def restore(cls: type[A], events: Sequence[StoredEvent], state: str | None = None) -> A:
+    """Build a read-only aggregate from its events. With a snapshot's `state`, the first event is already applied.
+
+    Raises:
+        UnavailableError: If an event cannot be decoded or applied. A newer release may have written it, so a retry on
+            another replica can succeed.
+    """
+    aggregate = cls(events[0].stream_id)
+    try:
+        if cls._snapshots and state is not None:
+            vars(aggregate).update(cls._snapshots.decode(state), version=events[0].version)
+        for event in events[state is not None :]:
+            aggregate._advance(cls._codec.decode(event.type, event.schema_version, event.data))
+    except Exception as error:  # Upcasters and `apply` may raise anything.
+        log.exception("event store: cannot replay a stream", extra={"stream_id": aggregate.id})
+        raise UnavailableError(
+            f"this replica cannot read the events of {aggregate.id}", code="history-unreadable"
+        ) from error
+    aggregate.position = events[-1].position
+    make_read_only(aggregate)
+    return aggregate
+
+
+def make_read_only(aggregate: Aggregate) -> None:
+    """Make `record` raise, because no transaction would store the event."""
+    aggregate._on_record = _reject_event
+
+
+def _reject_event(event: object) -> None:
+    raise RuntimeError(f"{type(event).__name__} would not be stored: change an aggregate that came from `tx.load`")
+
+
+def to_recorded(cls: type[Aggregate], event: StoredEvent) -> RecordedEvent:
+    """Convert a row of the event store to the public form, which decodes it with the aggregate's events."""
+    return RecordedEvent(
+        aggregate_id=event.stream_id,
+        version=event.version,
+        position=event.position,
+        type=event.type,
+        recorded_at=event.recorded_at,
+        traceparent=event.traceparent,
+        json=event.data,
+        schema_version=event.schema_version,
+        _codec=cls._codec,
+    )

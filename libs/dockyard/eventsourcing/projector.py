@@ -1,0 +1,205 @@
+"""The read side of CQRS: a background projector that keeps a read model up to date with the event store.
+
+Commands append events (`dockyard.eventsourcing.store`), and queries read a separate table that is derived from them.
+The read model is eventually consistent. A client that needs to read its own write waits for that write's position. See
+docs/patterns.md.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+
+from dockyard.db.connection import Connection
+from dockyard.db.database import Database
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.eventsourcing.position import START_POSITION, invalid_position_error
+from dockyard.eventsourcing.projection_lag import LagTracker
+from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
+from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
+from dockyard.runtime import lag_registry
+from dockyard.runtime.clock import Clock
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
+
+# The poll interval while events are pending (an uncommitted writer or a quarantined stream), and the interval while the
+# projector is idle or another replica updates the read model.
+POLL_INTERVAL_SECONDS = 0.25
+IDLE_POLL_INTERVAL_SECONDS = 2.0
+RETRY_DELAY_SECONDS = 1.0
+# Delay after each batch, so that a busy projector applies a few dozen events at a time. A request that waits for a
+# position ends the delay early.
+LINGER_SECONDS = 0.25
+
+log = get_logger(__name__)
+
+
+class Projector:
+    """A background task that applies new events from the event store to one read model.
+
+    A failure delays one stream or the whole projection, but no event is ever skipped. With several replicas, the leader
+    (`is_leader`) applies the events. Another replica does so only at startup, while one of its own requests waits for a
+    position, or if the checkpoint has not advanced since its last poll.
+
+    Attributes:
+        position: The read model's position in the event store, as last seen by this replica.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        name: str,
+        stream_types: Collection[str],
+        apply: ProjectionHandler,
+        clock: Clock,
+        is_leader: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._database = database
+        self._name = name
+        self._clock = clock
+        self._is_leader = is_leader
+        self._wakeup = asyncio.Event()
+        self._urgent_wakeup = asyncio.Event()
+        # Number of requests that are waiting in `wait_for`.
+        self._waiter_count = 0
+        self._position_changed = asyncio.Condition()
+        self._updater = ProjectionUpdater(database, name, stream_types, _with_tracing(name, apply))
+        self._is_idle = False
+        self._lag = LagTracker(clock.monotonic())
+        self.position = START_POSITION
+        lag_registry.register(f"projection {name}", lambda: self._lag.lag_seconds(clock.monotonic()))
+        lag_registry.register(
+            f"event writer blocking projection {name}", lambda: self._lag.blocked_seconds(clock.monotonic())
+        )
+
+    def wake(self) -> None:
+        """Wake the background task that updates the read model, because new events have been committed."""
+        self._wakeup.set()
+
+    async def run(self) -> None:
+        """Keep the read model up to date until the task is cancelled, retrying after any error."""
+        failures = 0
+        while True:
+            try:
+                advanced = await self.step()
+            except (UnavailableError, InDoubtError) as error:
+                failures += 1
+                if failures == 1:
+                    log.warning(
+                        "projection cannot use its database; retrying",
+                        extra={"projection": self._name, "error": error.message},
+                    )
+            except Exception:  # The outermost loop: a bug in a projection must not stop the write side.
+                failures += 1
+                if failures == 1:
+                    log.exception(
+                        "projection failed; retrying", extra={"projection": self._name, "position": self.position}
+                    )
+            else:
+                if failures:
+                    log.info("projection recovered", extra={"projection": self._name, "failures": failures})
+                failures = 0
+                await self._wait(linger=advanced)
+                continue
+            await self._clock.sleep(RETRY_DELAY_SECONDS)
+
+    async def step(self) -> bool:
+        """Apply the next batch of events to the read model, and return whether this replica read any.
+
+        A replica that is not the leader and has no waiting request only loads the read model's position, if another
+        replica has advanced it. Either way, the lag is reported and requests that wait for a position are notified.
+
+        An error caused by one event sets that event's stream aside for a later retry. All other errors propagate.
+        """
+        started_at = self._clock.monotonic()
+        state = await self._load_state_if_advanced()
+        page, quarantine = state or await self._updater.advance()
+        metrics.PARKED_ITEMS.labels(f"quarantined streams of {self._name}").set(quarantine.count)
+        lag_registry.report_lag(f"quarantined streams of {self._name}", quarantine.oldest_age_seconds, self._clock)
+        self._lag.record(started_at, page)
+        self._is_idle = page.reached >= page.newest and not quarantine.count
+        async with self._position_changed:
+            self.position = page.reached
+            self._position_changed.notify_all()
+        return bool(page.events)
+
+    def _should_apply(self) -> bool:
+        """Return whether this replica should update the read model: it is the leader or has a waiting request."""
+        return self._is_leader() or self._waiter_count > 0
+
+    async def _load_state_if_advanced(self) -> tuple[EventPage, QuarantineStats] | None:
+        """Return the read model's progress if another replica has advanced it, or None if this replica must do so.
+
+        A newly started replica always applies events, because its code may handle events that the others could not.
+        """
+        if self._should_apply() or self.position == START_POSITION:
+            return None
+        state = await self._updater.load_state()
+        return state if state[0].reached > self.position else None
+
+    async def wait_for(self, position: int, timeout_seconds: float) -> bool:
+        """Wait until the read model has reached an event store position, and return False on timeout.
+
+        Raises:
+            InvalidRequestError: If the position is beyond the last one allocated.
+        """
+        if self.position >= position:
+            return True
+        async with self._database.read() as connection:
+            if position > await PostgresEventStore(connection).get_last_position():
+                raise invalid_position_error(position)
+        self._waiter_count += 1
+        self._urgent_wakeup.set()
+        self.wake()
+        try:
+            async with asyncio.timeout(timeout_seconds), self._position_changed:
+                await self._position_changed.wait_for(lambda: self.position >= position)
+        except TimeoutError:
+            return False
+        finally:
+            self._waiter_count -= 1
+        return True
+
+    async def _wait(self, linger: bool) -> None:
+        """Sleep until the read model should be updated again, first letting events accumulate if `linger` is set.
+
+        A request that starts to wait for a position ends the sleep immediately.
+        """
+        if not linger and not self._should_apply():
+            await _wait_for_event(self._urgent_wakeup, IDLE_POLL_INTERVAL_SECONDS)
+            self._urgent_wakeup.clear()
+            return
+        if linger:
+            await _wait_for_event(self._urgent_wakeup, LINGER_SECONDS)
+        if not self._urgent_wakeup.is_set():
+            await _wait_for_event(self._wakeup, IDLE_POLL_INTERVAL_SECONDS if self._is_idle else POLL_INTERVAL_SECONDS)
+        self._wakeup.clear()
+        self._urgent_wakeup.clear()
+
+
+async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> None:
+    try:
+        async with asyncio.timeout(timeout_seconds):
+            await event.wait()
+    except TimeoutError:
+        return
+
+
+def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandler:
+    """Wrap a projection handler so that each event gets a `project <type>` span in its original trace.
+
+    A batch that fails is applied again, so its spans are not exported.
+    """
+
+    async def traced(connection: Connection, events: Sequence[StoredEvent]) -> None:
+        spans = [
+            start_child_span(
+                f"project {event.type}", restore_context(event.traceparent), attributes={names.PROJECTION: projection}
+            )
+            for event in events
+        ]
+        with use_context(batch_context(spans)):
+            await apply(connection, events)
+        for span in spans:
+            span.end()
+
+    return traced

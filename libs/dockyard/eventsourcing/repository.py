@@ -1,0 +1,134 @@
+"""Queries on the aggregates of one class, which are answered from the event store."""
+
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import NotFoundError, UnavailableError
+from dockyard.eventsourcing import tracking
+from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.events import RecordedEvent
+from dockyard.eventsourcing.loading import load_aggregates, restore, to_recorded
+from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
+from dockyard.eventsourcing.watching import Watch, Watcher
+
+if TYPE_CHECKING:
+    from dockyard.transaction import Transaction
+
+A = TypeVar("A", bound=Aggregate)
+
+# Limits the final read after a wait. If the database is slower, the caller gets the last known state.
+RELOAD_TIMEOUT_SECONDS = 1.0
+
+
+class Repository(Generic[A]):
+    """Read access to the aggregates of one class. Get one from `Service.repository`.
+
+    Reads come from the event store, so they include every committed write. The returned aggregates are read-only; to
+    change one, use `tx.load`. To search or list aggregates, use a `Projection`.
+    """
+
+    def __init__(self, cls: type[A], get_context: Callable[[], ServiceContext]) -> None:
+        self._cls = cls
+        self._get_context = get_context
+        self._listeners: list[tracking.EventListener] = []
+
+    async def get(self, aggregate_id: str, *, version: int | None = None, time: datetime | None = None) -> A:
+        """Return an aggregate's current state, or its state at a past `version` or `time`.
+
+        Raises:
+            NotFoundError: If the aggregate does not exist, or did not exist at that point.
+            UnavailableError: If the database is unavailable, or this replica cannot read the events.
+        """
+        if version is not None or time is not None:
+            return await self._get_as_of(aggregate_id, version, time)
+        async with self._get_context().database.read() as connection:
+            aggregate = (await load_aggregates(connection, self._cls, [aggregate_id])).get(aggregate_id)
+        if aggregate is None:
+            raise tracking.not_found_error(self._cls, aggregate_id)
+        if isinstance(aggregate, UnavailableError):
+            raise aggregate
+        return aggregate
+
+    async def history(self, aggregate_id: str) -> Sequence[RecordedEvent]:
+        """Return all events of an aggregate, oldest first. Raises `NotFoundError` if it does not exist."""
+        return [to_recorded(self._cls, event) for event in await self._load_events(aggregate_id)]
+
+    async def wait_for(self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float) -> A:
+        """Wait until an aggregate satisfies a condition, and return it in that state.
+
+        Any replica may make the change. After a write on this replica, the wait needs no query.
+
+        Args:
+            aggregate_id: The aggregate's id.
+            until: The condition. It may be given a state that another replica has changed since, so it should be one
+                that stays true, such as "has been decided" or "has at least version 3".
+            timeout_seconds: After this time, or when the service shuts down, the current state is returned.
+
+        Raises:
+            NotFoundError: If the aggregate does not exist.
+        """
+        watcher = self._get_context().get(self._create_watcher)
+        with watcher.watch(aggregate_id) as watch:
+            if watch.latest is None:
+                watch.update(await self.get(aggregate_id))
+            assert watch.latest is not None
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_seconds):
+                    while not until(watch.latest) and not watcher.is_closed:
+                        watch.updated.clear()
+                        await watch.updated.wait()
+            if not until(watch.latest):
+                await self._reload(aggregate_id, watch)
+            return watch.latest
+
+    async def prefetch(self, tx: "Transaction", ids: Collection[str]) -> None:
+        """Load many aggregates into a transaction with one query, so that `tx.load` needs none for them."""
+        await tracking.prefetch(tx.unit, self._cls, ids)
+
+    def on_event(self, listener: Callable[["Transaction", A, Any], None]) -> Callable[["Transaction", A, Any], None]:
+        """Call `listener(tx, aggregate, event)` for each new event, in the transaction that stores it.
+
+        Use it to publish messages about the aggregate, whichever handler changed it. The event is already applied. For
+        a new aggregate, the calls happen in `tx.add`.
+        """
+        self._listeners.append(listener)
+        return listener
+
+    def open(self, context: ServiceContext) -> None:
+        """Start one run. The service calls this at startup."""
+        listeners, watcher = context.get(tracking.Listeners), context.get(self._create_watcher)
+        listeners.on_event[self._cls] = self._listeners
+        listeners.on_commit.setdefault(self._cls, []).append(watcher.on_commit)
+        context.add_task(watcher.run)
+        context.on_shutdown(watcher.close)
+
+    def _create_watcher(self, context: ServiceContext) -> Watcher[A]:
+        return Watcher(context, self._cls)
+
+    async def _reload(self, aggregate_id: str, watch: Watch[A]) -> None:
+        with suppress(UnavailableError, TimeoutError):
+            async with asyncio.timeout(RELOAD_TIMEOUT_SECONDS):
+                watch.update(await self.get(aggregate_id))
+
+    async def _get_as_of(self, aggregate_id: str, version: int | None, time: datetime | None) -> A:
+        events = await self._load_events(aggregate_id)
+        # Timestamps come from different clocks, so a later event may have an earlier time. Cut by version.
+        versions = [
+            event.version
+            for event in events
+            if (version is None or event.version <= version) and (time is None or event.recorded_at <= time)
+        ]
+        if not versions:
+            raise NotFoundError(f"{aggregate_id} did not exist at the requested version or time")
+        return restore(self._cls, events[: versions[-1]])
+
+    async def _load_events(self, aggregate_id: str) -> Sequence[StoredEvent]:
+        async with self._get_context().database.read() as connection:
+            streams = await PostgresEventStore(connection).load(self._cls._type_name, [aggregate_id])
+        if aggregate_id not in streams:
+            raise tracking.not_found_error(self._cls, aggregate_id)
+        return streams[aggregate_id]

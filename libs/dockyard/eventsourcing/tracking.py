@@ -1,0 +1,166 @@
+"""The aggregates of one database transaction: an identity map, and the events that are appended before the commit."""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import ConflictError, DockyardError, NotFoundError, UnavailableError
+from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.loading import load_aggregates, make_read_only
+from dockyard.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, Snapshot
+
+if TYPE_CHECKING:
+    from dockyard.transaction import Transaction
+
+A = TypeVar("A", bound=Aggregate)
+
+EventListener = Callable[["Transaction", Any, Any], None]
+CommitListener = Callable[[Sequence[Any]], None]
+
+
+class Listeners:
+    """The functions that react to changed aggregates in one run of a service, by aggregate class."""
+
+    def __init__(self, _context: ServiceContext) -> None:
+        self.on_event: dict[type[Aggregate], Sequence[EventListener]] = {}
+        self.on_commit: dict[type[Aggregate], list[CommitListener]] = {}
+
+
+@dataclass(slots=True)
+class _Change:
+    """The events that an aggregate has recorded since the last flush, and its newest snapshot if one is due."""
+
+    aggregate: Aggregate
+    expected_version: int
+    events: list[NewEvent] = field(default_factory=list)
+    snapshot: Snapshot | None = None
+
+
+class _Tracked:
+    """The aggregates of a unit of work by class and id, and their unwritten changes. It lives in the unit's cache."""
+
+    def __init__(self) -> None:
+        self.aggregates: dict[tuple[type[Aggregate], str], Any] = {}
+        self.changes: dict[type[Aggregate], dict[str, _Change]] = {}
+
+
+def add(tx: "Transaction", aggregate: Aggregate) -> None:
+    """Track a new aggregate and the events that it has recorded so far. See `Transaction.add`."""
+    cls, aggregates = type(aggregate), _get_tracked(tx.unit).aggregates
+    if aggregate._on_record is not None or aggregate.version != len(aggregate.recorded_events):
+        raise ValueError(f"{cls.__name__} {aggregate.id} is not new; changes to a loaded aggregate need no `tx.add`")
+    if (cls, aggregate.id) in aggregates:
+        raise _already_exists_error(aggregate)
+    aggregates[cls, aggregate.id] = aggregate
+    aggregate._on_record = partial(_on_record, tx, aggregate)
+    events = list(aggregate.recorded_events)
+    for version, event in enumerate(events, start=1):
+        _buffer(tx, aggregate, event, version)
+    for event in events:
+        _notify(tx, aggregate, event)
+
+
+async def prefetch(unit: UnitOfWork, cls: type[Aggregate], ids: Collection[str]) -> None:
+    """Load those of the aggregates that the unit does not have yet, in one query."""
+    aggregates = _get_tracked(unit).aggregates
+    if missing := {key for key in ids if (cls, key) not in aggregates}:
+        loaded = await load_aggregates(unit.connection, cls, missing)
+        aggregates.update({(cls, key): aggregate for key, aggregate in loaded.items()})
+
+
+async def load(tx: "Transaction", cls: type[A], aggregate_id: str, expected_version: int | None) -> A:
+    """Return the unit's instance of an aggregate, whose new events belong to `tx`. See `Transaction.load`."""
+    await prefetch(tx.unit, cls, [aggregate_id])
+    aggregate: A | DockyardError | None = _get_tracked(tx.unit).aggregates.get((cls, aggregate_id))
+    if aggregate is None:
+        raise not_found_error(cls, aggregate_id)
+    if isinstance(aggregate, DockyardError):
+        raise aggregate
+    if expected_version not in {None, aggregate.version}:
+        raise ConflictError(
+            f"{aggregate_id} is at version {aggregate.version}, not {expected_version}; read it again",
+            code="concurrent-update",
+        )
+    aggregate._on_record = partial(_on_record, tx, aggregate)
+    tx.after_commit(partial(make_read_only, aggregate))
+    return aggregate
+
+
+def not_found_error(cls: type[Aggregate], aggregate_id: str) -> NotFoundError:
+    """Build the error for an aggregate that does not exist."""
+    return NotFoundError(f"{cls._type_name.lower()} {aggregate_id} not found")
+
+
+def _get_tracked(unit: UnitOfWork) -> _Tracked:
+    if _Tracked not in unit.cache:
+        unit.cache[_Tracked] = _Tracked()
+    tracked: _Tracked = unit.cache[_Tracked]
+    return tracked
+
+
+def _on_record(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
+    _buffer(tx, aggregate, event, aggregate.version)
+    _notify(tx, aggregate, event)
+
+
+def _notify(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
+    for listener in tx.unit.context.get(Listeners).on_event.get(type(aggregate), ()):
+        listener(tx, aggregate, event)
+
+
+def _buffer(tx: "Transaction", aggregate: Aggregate, event: object, version: int) -> None:
+    """Serialise the event that takes an aggregate to `version`, for the unit's next flush."""
+    cls = type(aggregate)
+    changes = _get_tracked(tx.unit).changes.setdefault(cls, {})
+    change = changes.setdefault(aggregate.id, _Change(aggregate, version - 1))
+    schema, payload = cls._codec.encode(event)
+    change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version))
+    if cls._snapshots:
+        cls._snapshots.check(aggregate)  # At every event, so that a missing annotation shows in the first test.
+        if version % cls._snapshots.every == 0:
+            change.snapshot = Snapshot(aggregate.version, cls._snapshots.encode(aggregate))
+    tx.unit.defer(_write_changes, None)
+
+
+async def _write_changes(unit: UnitOfWork, _items: list[None]) -> None:
+    # Streams are locked last in every transaction. That prevents deadlocks, and holds back the watermark only briefly.
+    await unit.flush()
+    tracked = _get_tracked(unit)
+    changes, tracked.changes = tracked.changes, {}
+    for cls in sorted(changes, key=lambda cls: cls._type_name):
+        await _append(unit, cls, list(changes[cls].values()))
+
+
+async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Change]) -> None:
+    store = PostgresEventStore(unit.connection)
+    requests = [AppendRequest(change.aggregate.id, change.expected_version, change.events) for change in changes]
+    for change, result in zip(changes, await store.append(cls._type_name, requests), strict=True):
+        if not isinstance(result, AppendResult):
+            raise _conflict_error(change)
+        change.aggregate.position = result.position
+    snapshots = {change.aggregate.id: change.snapshot for change in changes if change.snapshot}
+    if cls._snapshots and snapshots:
+        await store.save_snapshots(cls._type_name, cls._snapshots.schema, snapshots)
+    unit.after_commit(partial(_on_commit, unit.context, cls, [(c.aggregate, c.aggregate.version) for c in changes]))
+
+
+def _on_commit(context: ServiceContext, cls: type[Aggregate], written: Sequence[tuple[Aggregate, int]]) -> None:
+    for aggregate, _ in written:
+        make_read_only(aggregate)
+    # An object that changed after this append has been written again, or has events that were rolled back.
+    committed = [aggregate for aggregate, version in written if aggregate.version == version]
+    for listener in context.get(Listeners).on_commit.get(cls, ()):
+        listener(committed)
+
+
+def _conflict_error(change: _Change) -> DockyardError:
+    if change.expected_version == 0:
+        return _already_exists_error(change.aggregate)
+    return UnavailableError(f"{change.aggregate.id} was modified concurrently; retry", code="version-conflict")
+
+
+def _already_exists_error(aggregate: Aggregate) -> ConflictError:
+    return ConflictError(f"{aggregate._type_name.lower()} {aggregate.id} already exists")

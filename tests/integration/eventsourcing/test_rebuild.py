@@ -1,0 +1,192 @@
+"""Tests that a read model stays readable during a rebuild, and that the result matches the events."""
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import httpx
+import pytest
+from sqlalchemy import func, select
+
+from dockyard import ConflictError
+from dockyard.eventsourcing import Projection, RebuildProgress, projection_updater
+from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP
+from dockyard.runtime import failpoints
+from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
+from tests.integration.eventsourcing.event_store_helpers import open_transaction
+from tests.integration.eventsourcing.trips import TripRow, TripService, run_trips
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+# Small, so that a few trips fill several batches.
+BATCH_SIZE = 7
+SELECT_TRIPS = "SELECT id, status, city FROM trip_rows JOIN stop_rows ON trip_id = id ORDER BY id"
+SELECT_SCHEMAS = "SELECT FROM pg_namespace WHERE nspname LIKE 'rebuilding%'"
+
+
+@pytest.fixture(autouse=True)
+def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(projection_updater, "BATCH_SIZE_MAX", BATCH_SIZE)
+
+
+async def rebuild(projection: Projection, key: str = "a run") -> RebuildProgress:
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while not (progress := await projection.rebuild(key)).is_done:
+            pass
+    return progress
+
+
+async def book(trips: TripService, prefix: str, count: int) -> list[tuple[str, str, str]]:
+    """Request and confirm trips, wait for the read model, and return the rows that it should have for them."""
+    trip_ids = [f"{prefix}{number:02}" for number in range(count)]
+    for trip_id in trip_ids:
+        await trips.request(trip_id, "Oslo")
+        await trips.confirm(trip_id)
+    await trips.view.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    return [(trip_id, "confirmed", "Oslo") for trip_id in trip_ids]
+
+
+@asynccontextmanager
+async def long_running_read(trips: TripService) -> AsyncIterator[None]:
+    async with open_transaction(trips.url, "SELECT FROM trip_rows"):
+        yield
+
+
+async def test_rebuild_under_concurrent_writes_matches_the_events_and_does_not_disturb_readers(
+    trips: TripService,
+) -> None:
+    expected = await book(trips, "a", 15)
+    positions: list[int] = []
+
+    async def read() -> None:
+        while True:
+            async with trips.service.session() as session:
+                count, position = (await session.execute(select(func.count(TripRow.id), trips.view.checkpoint))).one()
+            assert count >= 15
+            positions.append(position)
+
+    async with asyncio.TaskGroup() as group:
+        reader, writer = group.create_task(read()), group.create_task(book(trips, "b", 30))
+        runs = 0
+        while runs < 2 or not writer.done():
+            runs += 1
+            await asyncio.gather(rebuild(trips.view, f"run {runs}"), rebuild(trips.counts, f"run {runs}"))
+        reader.cancel()
+    await trips.counts.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    assert positions == sorted(positions)
+    assert await trips.rows(SELECT_TRIPS) == expected + writer.result()
+    assert await trips.rows("SELECT count FROM event_counts") == [(45,)] * 3
+
+
+def _rebuild_until_killed(url: str, failpoint: str) -> None:
+    projection_updater.BATCH_SIZE_MAX = BATCH_SIZE
+    failpoints.arm(failpoint)
+
+    async def run() -> None:
+        async with run_trips(url, background_tasks=False) as trips:
+            await rebuild(trips.view)
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("failpoint", [AFTER_START, f"{AFTER_BATCH},{AFTER_BATCH}", BEFORE_SWAP, AFTER_SWAP])
+async def test_killed_rebuild_keeps_the_old_read_model_and_resumes(trips: TripService, failpoint: str) -> None:
+    expected = await book(trips, "a", 6)
+    await trips.rows("UPDATE trip_rows SET status = 'old'")
+    process = context.Process(target=_rebuild_until_killed, args=(trips.url, failpoint), daemon=True)
+    process.start()
+    await asyncio.to_thread(process.join, EXIT_TIMEOUT_SECONDS)
+    assert process.exitcode == -signal.SIGKILL
+    assert await trips.rows("SELECT DISTINCT status FROM trip_rows") == [
+        ("confirmed" if failpoint == AFTER_SWAP else "old",)
+    ]
+    if AFTER_BATCH in failpoint:
+        assert await trips.rows("SELECT sequence FROM rebuilding_trip_view.projections") == [(2 * BATCH_SIZE,)]
+    await rebuild(trips.view)
+    assert (await trips.rows(SELECT_TRIPS), await trips.rows(SELECT_SCHEMAS)) == (expected, [])
+
+
+async def test_rebuild_repairs_a_corrupt_read_model(trips: TripService) -> None:
+    assert await rebuild(trips.view, "empty") == RebuildProgress(True, position=0, newest=0, quarantined_streams=0)
+    expected = await book(trips, "a", 3)
+    await trips.rows("DELETE FROM stop_rows WHERE trip_id = 'a00'")
+    await trips.rows("UPDATE trip_rows SET status = 'lost'")
+    await trips.rows(
+        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)"
+        " VALUES ('trip_view', 'a01', 'a bug', now() + interval '1 day')"
+    )
+    await rebuild(trips.view)
+    assert await trips.rows("SELECT FROM quarantined_streams") == []
+    expected += await book(trips, "b", 1)
+    assert await trips.rows(SELECT_TRIPS) == expected
+
+
+async def test_second_rebuild_conflicts_until_the_first_is_abandoned(trips: TripService) -> None:
+    async with long_running_read(trips):
+        assert not (await trips.view.rebuild("first")).is_done
+        with pytest.raises(ConflictError) as raised:
+            await trips.view.rebuild("second")
+        assert raised.value.code == "rebuild-running"
+        await trips.rows("UPDATE rebuilding_trip_view.rebuild_run SET last_progress_at = now() - interval '1 minute'")
+        assert not (await trips.view.rebuild("second")).is_done
+        with pytest.raises(ConflictError):
+            await trips.view.rebuild("first")
+    await rebuild(trips.view, "second")
+
+
+async def test_requests_with_one_key_share_one_rebuild(trips: TripService) -> None:
+    expected = await book(trips, "a", 10)
+    await asyncio.gather(*(rebuild(trips.view) for _ in range(4)))
+    assert (await trips.rows(SELECT_TRIPS), await trips.rows(SELECT_SCHEMAS)) == (expected, [])
+    table = await trips.rows("SELECT 'trip_rows'::regclass::oid")
+    assert (await trips.view.rebuild("a run")).is_done
+    assert await trips.rows("SELECT 'trip_rows'::regclass::oid") == table
+
+
+async def test_rebuild_never_moves_the_position_backwards(url: str) -> None:
+    async with run_trips(url, background_tasks=False) as trips:
+        await trips.request("a")
+        await trips.rows("INSERT INTO projections VALUES ('trip_view', 99)")
+        assert not (await trips.view.rebuild("a run")).is_done
+        assert await trips.rows("SELECT sequence FROM projections") == [(99,)]
+
+
+async def test_rebuilt_tables_keep_their_definition_also_after_a_migration_in_between(trips: TripService) -> None:
+    definition = """
+        SELECT relname, reloptions::text, relacl::text,
+               ARRAY(SELECT indexdef FROM pg_indexes WHERE tablename = relname AND schemaname = 'public' ORDER BY 1),
+               ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = pg_class.oid ORDER BY 1),
+               ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = pg_class.oid ORDER BY attnum),
+               pg_get_serial_sequence('stop_rows', 'number')
+          FROM pg_class WHERE oid IN ('trip_rows'::regclass, 'stop_rows'::regclass) ORDER BY relname
+    """
+    expected = await book(trips, "a", 1)
+    async with long_running_read(trips):
+        assert not (await trips.view.rebuild("a run")).is_done
+    await trips.rows("ALTER TABLE trip_rows ADD COLUMN nights int, SET (fillfactor = 80)")
+    await trips.rows("GRANT SELECT ON trip_rows TO PUBLIC")
+    before = await trips.rows(definition)
+    await rebuild(trips.view)
+    assert (await trips.rows(definition), await trips.rows(SELECT_TRIPS)) == (before, expected)
+
+
+async def test_rebuild_reports_objects_that_depend_on_a_table(trips: TripService) -> None:
+    await trips.rows("CREATE VIEW report AS SELECT status, count(*) FROM trip_rows GROUP BY status")
+    with pytest.raises(ConflictError, match=r"report depends on table public\.trip_rows"):
+        await rebuild(trips.view)
+
+
+async def test_admin_api_lists_and_rebuilds_projections(trips: TripService) -> None:
+    await book(trips, "a", 1)
+    progress = {"position": 3, "newest": 3, "quarantined_streams": 0}
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(trips.service.admin_app), base_url="http://t") as admin:
+        listed = (await admin.get("/v1/projections")).json()["projections"]
+        assert ([item["name"] for item in listed], listed[0]) == (
+            ["trip_view", "counts"],
+            {"name": "trip_view", **progress},
+        )
+        admin.headers["Idempotency-Key"] = "a-run"
+        while not (body := (await admin.post("/v1/projections/counts/rebuild")).json())["is_done"]:
+            pass
+        assert body == {"is_done": True, **progress}
+        assert (await admin.post("/v1/projections/unknown/rebuild")).status_code == 404
