@@ -7,8 +7,8 @@ import pytest
 import pytest_asyncio
 
 from dockyard import Service, ServiceSettings
+from dockyard.db import migrate
 from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
-from shipping.main import MIGRATIONS
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 from tests.redis_namespace import NAMESPACE
@@ -21,11 +21,12 @@ def new_service(make_database: DatabaseFactory, clean_redis: str) -> ServiceFact
     """Provide a function that declares an empty service, and returns it with the settings for a new database."""
 
     async def create(name: str) -> tuple[Service[ServiceSettings], ServiceSettings]:
-        url = await make_database(name, MIGRATIONS)
+        url = await make_database(name)
+        await migrate(url)
         settings = ServiceSettings(
             database_url=url, redis_url=clean_redis, redis_namespace=NAMESPACE, http_port=1, admin_http_port=1
         )
-        return Service(name, migrations=MIGRATIONS), settings
+        return Service(name), settings
 
     return create
 

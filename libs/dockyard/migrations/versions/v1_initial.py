@@ -2,6 +2,7 @@
 
 from alembic import op
 
+from dockyard.choreography.deferred_events import DEFERRED_EVENTS_DDL
 from dockyard.cluster.postgres_lease_store import LEASES_DDL
 from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
 from dockyard.eventsourcing.store import EVENTS_DDL
@@ -23,6 +24,8 @@ STATEMENTS = (
     *PROJECTIONS_DDL,
     # Participants
     *BARRIER_DDL,
+    # Choreography
+    *DEFERRED_EVENTS_DDL,
     # Coordinators
     *SAGA_DDL,
 )

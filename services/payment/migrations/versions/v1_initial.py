@@ -60,19 +60,6 @@ PAYMENT_DDL = (
     )
     """,
     "CREATE INDEX postings_by_account ON postings (account, posting_id)",
-    # Events to publish as soon as the payment provider has settled a charge or refund.
-    """
-    CREATE TABLE deferred_events (
-        transaction_id text COLLATE "C" NOT NULL,
-        step text COLLATE "C" NOT NULL,
-        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo')),
-        cause text COLLATE "C" NOT NULL,
-        data bytea NOT NULL,
-        traceparent text COLLATE "C" NOT NULL,
-        deferred_at timestamptz NOT NULL DEFAULT now(),
-        PRIMARY KEY (transaction_id, step, operation)
-    )
-    """,
 )
 
 

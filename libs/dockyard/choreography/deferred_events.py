@@ -1,0 +1,82 @@
+"""Storage for the events that triggered an external action whose outcome is not yet known.
+
+The consumer's transaction stores the event. The transaction that records the outside system's response removes it and
+publishes the rule's result event, so a crash in between loses nothing.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import bytea_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.participant.barrier import BarrierKey, Operation
+
+DEFERRED_EVENTS_DDL = (
+    """
+    CREATE TABLE deferred_events (
+        transaction_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo')),
+        cause text COLLATE "C" NOT NULL,
+        data bytea NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
+        deferred_at timestamptz NOT NULL DEFAULT now(),
+        PRIMARY KEY (transaction_id, step, operation)
+    )
+    """,
+)
+
+# One row per command: a duplicate that arrives before the outcome adds no second event.
+INSERT_EVENTS = text(
+    """
+    INSERT INTO deferred_events (transaction_id, step, operation, cause, data, traceparent)
+    SELECT * FROM unnest(:transaction_ids, :steps, :operations, :causes, :data, :traceparents)
+               AS new (transaction_id, step, operation)
+    ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
+    ON CONFLICT DO NOTHING
+    """
+).bindparams(*text_arrays("transaction_ids", "steps", "operations", "causes", "traceparents"), *bytea_arrays("data"))
+DELETE_EVENTS = text(
+    """
+    DELETE FROM deferred_events
+     USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
+     WHERE (deferred_events.transaction_id, deferred_events.step, deferred_events.operation)
+         = (ended.transaction_id, ended.step, ended.operation)
+    RETURNING ended.transaction_id, ended.step, ended.operation, cause, data, traceparent
+    """
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
+
+
+class DeferredEvent(NamedTuple):
+    """A serialized triggering event. `cause` names its topic and type, and so identifies the rule."""
+
+    cause: str
+    data: bytes
+    traceparent: str
+
+
+async def store_deferred(connection: Connection, events: Mapping[BarrierKey, DeferredEvent]) -> None:
+    """Store the event that triggered each command."""
+    if events:
+        causes, data, traceparents = map(list, zip(*events.values(), strict=True))
+        values = {"causes": causes, "data": data, "traceparents": traceparents}
+        await connection.execute(INSERT_EVENTS, _key_columns(list(events)) | values)
+
+
+async def take_deferred(connection: Connection, keys: Sequence[BarrierKey]) -> dict[BarrierKey, DeferredEvent]:
+    """Delete and return the events that triggered the given commands. A coordinator's command has none."""
+    rows = await connection.execute(DELETE_EVENTS, _key_columns(keys))
+    return {
+        BarrierKey(transaction_id, step, Operation(operation)): DeferredEvent(*event)
+        for transaction_id, step, operation, *event in rows
+    }
+
+
+def _key_columns(keys: Sequence[BarrierKey]) -> dict[str, list[str]]:
+    return {
+        "transaction_ids": [key.transaction_id for key in keys],
+        "steps": [key.step for key in keys],
+        "operations": [key.operation.value for key in keys],
+    }

@@ -1,0 +1,49 @@
+"""Delivery of events to a running service's subscriptions without a broker, and reading of its outbox."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+from sqlalchemy import text
+
+from dockyard import Service, Topic
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.subscriptions import EventDispatcher
+
+KeyedEvent = tuple[str, Any]
+
+
+@asynccontextmanager
+async def delivering(
+    service: Service[Any], topic: Topic, *events: KeyedEvent, age_seconds: float = 0.0, traceparent: str = ""
+) -> AsyncIterator[None]:
+    """Handle `(key, event)` pairs as one batch, and commit when the block ends. A handler's error is raised."""
+    dispatcher = EventDispatcher(service.context, service._messaging.subscriptions[topic])
+    deliveries = []
+    for number, (key, event) in enumerate(events, 1):
+        codec = topic.codec(type(event))
+        data = codec.encode(event)
+        deliveries.append(
+            DeliveredEvent("evt", topic.name, codec.name, "", key, "", traceparent, data, "", number, age_seconds)
+        )
+    async with service.context.database.transaction() as connection:
+        after_commit = await dispatcher.apply(connection, deliveries)
+        yield
+    after_commit()
+
+
+async def deliver(
+    service: Service[Any], topic: Topic, *events: KeyedEvent, age_seconds: float = 0.0, traceparent: str = ""
+) -> None:
+    """Handle `(key, event)` pairs as one batch, and commit. A handler's error is raised."""
+    async with delivering(service, topic, *events, age_seconds=age_seconds, traceparent=traceparent):
+        pass
+
+
+async def read_outbox(service: Service[Any], topic: Topic) -> list[KeyedEvent]:
+    """Return the `(key, event)` pairs of a topic that are in the service's outbox, oldest first."""
+    codecs = {codec.name: codec for codec in map(topic.codec, topic.events)}
+    query = text("SELECT subject, type, data FROM outbox WHERE topic = :topic ORDER BY sequence")
+    async with service.session() as session:
+        rows = await session.execute(query, {"topic": topic.name})
+    return [(key, codecs[name].decode(data)) for key, name, data in rows]
