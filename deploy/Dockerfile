@@ -18,11 +18,11 @@ RUN /opt/dockyard/bin/pip uninstall --quiet --yes setuptools pip \
  && find /opt/dockyard -type d \( -name tests -o -path '*/sqlalchemy/testing' -o -path '*/sqlalchemy/dialects/m*sql' \
       -o -path '*/sqlalchemy/dialects/oracle' \) -prune -exec rm -r {} + \
  && find /opt/dockyard -type f -regex '.*\.\(pyi\|pyx\|pxd\|c\|h\)' -delete
-COPY pyproject.toml deploy/register_package.py /tmp/
-COPY dockyard_contracts /srv/dockyard_contracts
-COPY libs /srv/libs
+COPY libs/pyproject.toml deploy/register_package.py /tmp/
+COPY libs/dockyard /srv/libs/dockyard
 COPY services /srv/services
-RUN find /srv -name '*.pyi' -delete \
+# The other .pyi files stay: the framework's packages read their lists of exports from them.
+RUN find /srv -name '*_pb2*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
  && /opt/dockyard/bin/python /tmp/register_package.py
 
@@ -32,10 +32,10 @@ RUN --mount=type=secret,id=ca,target=/tmp/ca.pem \
     if [ -s /tmp/ca.pem ]; then export PIP_CERT=/tmp/ca.pem; fi \
  && /opt/dockyard/bin/pip install --quiet --only-binary :all: --require-hashes -r /tmp/tools.txt \
  && /opt/dockyard/bin/pip uninstall --quiet --yes setuptools pip
-COPY pyproject.toml deploy/register_package.py /tmp/
+COPY libs/pyproject.toml deploy/register_package.py /tmp/
 COPY --from=runtime /srv /srv
-COPY dockyard /srv/dockyard
-RUN /opt/dockyard/bin/python -m compileall -q /srv/dockyard \
+COPY libs/dockyard_cli /srv/libs/dockyard_cli
+RUN /opt/dockyard/bin/python -m compileall -q /srv/libs/dockyard_cli \
  && /opt/dockyard/bin/python /tmp/register_package.py \
  && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard_cli "$@"\n' > /opt/dockyard/bin/dockyard \
  && chmod 755 /opt/dockyard/bin/dockyard

@@ -1,4 +1,4 @@
-"""Image build step that puts /srv on the import path and registers Dockyard's package name and version."""
+"""Image build step that puts the source roots on the import path and registers the framework's version."""
 
 import site
 import tomllib
@@ -6,7 +6,7 @@ from pathlib import Path
 
 project = tomllib.loads(Path(__file__).with_name("pyproject.toml").read_text())["project"]
 packages = Path(site.getsitepackages()[0])
-(packages / "dockyard.pth").write_text("/srv\n")
+(packages / "dockyard.pth").write_text("/srv/libs\n/srv/services\n")
 dist_info = packages / f"dockyard-{project['version']}.dist-info"
 dist_info.mkdir()
 (dist_info / "METADATA").write_text(f"Metadata-Version: 2.4\nName: dockyard\nVersion: {project['version']}\n")

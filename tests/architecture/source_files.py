@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
-CODE_DIRECTORIES: Final = ("libs", "services", "dockyard", "dockyard_contracts", "proto", "tests")
+CODE_DIRECTORIES: Final = ("libs", "services", "examples", "proto", "tests")
 # Tool output and generated code are not checked.
 SKIPPED_DIRECTORIES: Final = frozenset(
     {".git", ".venv", "__pycache__", ".dockyard", ".hypothesis", "dist", "node_modules"}

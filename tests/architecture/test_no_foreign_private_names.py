@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.architecture.source_files import CODE_DIRECTORIES, callee_name, modules
+from tests.architecture.source_files import callee_name, modules
 
 # Documented by the standard library: parts of named tuples, and `os._exit`.
 PUBLIC = frozenset({"_asdict", "_exit", "_fields", "_make", "_replace"})
@@ -62,7 +62,7 @@ def foreign_private_names(tree: ast.Module, inherited: frozenset[str] = frozense
     own = set(own_attributes(tree))
     for node in ast.walk(tree):
         for path in imported_paths(node):
-            if path.partition(".")[0] not in CODE_DIRECTORIES and any(map(is_private, path.split("."))):
+            if path.partition(".")[0] != "dockyard" and any(map(is_private, path.split("."))):
                 yield path
         name = accessed_attribute(node)
         if is_private(name) and name not in own and not (name in inherited and ast.unparse(node) == f"self.{name}"):

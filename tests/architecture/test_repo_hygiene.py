@@ -24,9 +24,9 @@ SECRETS = re.compile(
     r"|[sr]k_live_[A-Za-z0-9]{16,}|eyJ[A-Za-z0-9_-]{20,}\.eyJ[A-Za-z0-9_-]{20,}\.|AIza[0-9A-Za-z_-]{35}",
 )
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*)?\)")
-# `libs/dockyard/errors.py`, `libs/kernel/`, `libs/dockyard/errors.py::RejectedError`
+# `libs/dockyard/errors.py`, `libs/dockyard/`, `libs/dockyard/errors.py::RejectedError`
 MENTION = re.compile(
-    r"`(?P<path>(?:libs|services|dockyard|dockyard_contracts|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
+    r"`(?P<path>(?:libs|services|examples|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
 )
 
 
@@ -38,7 +38,8 @@ def markdown_pages() -> Iterator[tuple[Path, str]]:
 
 def pinned_versions(name: str) -> dict[str, str]:
     """Return the version of each package in a requirements file. Fails if an entry is not pinned and hashed."""
-    text = (ROOT / "requirements" / name).read_text().replace("\\\n", " ")
+    directory = "libs/dockyard_cli/local" if name == "servers.txt" else "requirements"
+    text = (ROOT / directory / name).read_text().replace("\\\n", " ")
     found: dict[str, str] = {}
     for line in text.splitlines():
         if line.strip() and not line.lstrip().startswith("#"):
@@ -50,9 +51,12 @@ def pinned_versions(name: str) -> dict[str, str]:
 
 
 def project_requirements(*extras: str) -> list[Requirement]:
-    """Return the dependencies that pyproject.toml declares, including the optional groups named in `extras`."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    lists = [project["dependencies"], *(project["optional-dependencies"][extra] for extra in extras)]
+    """Return the dependencies of the framework and the shop, including the optional groups named in `extras`."""
+    projects = [
+        tomllib.loads((ROOT / path).read_text())["project"] for path in ("libs/pyproject.toml", "pyproject.toml")
+    ]
+    lists = [project["dependencies"] for project in projects]
+    lists += [project["optional-dependencies"].get(extra, []) for project in projects for extra in extras]
     return [Requirement(text) for group in lists for text in group]
 
 
@@ -61,7 +65,7 @@ def make_targets() -> set[str]:
 
 
 @pytest.mark.parametrize(
-    ("name", "extras"), [("runtime.txt", ()), ("tools.txt", ("cli",)), ("dev.txt", ("plots", "dev"))]
+    ("name", "extras"), [("runtime.txt", ()), ("tools.txt", ("cli",)), ("dev.txt", ("testing", "plots", "dev"))]
 )
 def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str, ...]) -> None:
     pinned = pinned_versions(name)
@@ -69,6 +73,12 @@ def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str
         version = pinned.get(canonicalize_name(requirement.name))
         assert version, f"requirements/{name} lacks {requirement.name}: run make lock"
         assert requirement.specifier.contains(version, prereleases=True), f"{requirement} but {version}: run make lock"
+
+
+def test_no_requirement_names_the_framework() -> None:
+    """An installer would fetch that name from a registry, where it may belong to another project."""
+    names = {requirement.name for requirement in project_requirements("cli", "testing", "plots", "dev")}
+    assert "fastapi" in names and "dockyard" not in {str(canonicalize_name(name)) for name in names}
 
 
 @pytest.mark.parametrize("name", ["generator", "deploy", "servers", "peers", "build", "uv"])

@@ -86,7 +86,7 @@ def test_the_configuration_page_lists_every_setting() -> None:
 def test_configuration_page_lists_every_cli_environment_variable() -> None:
     variables = {
         name
-        for path in (ROOT / "dockyard").rglob("*.py")
+        for path in (ROOT / "libs/dockyard_cli").rglob("*.py")
         for name in re.findall(r"\"(DOCKYARD_[A-Z_]*[A-Z])\"", path.read_text())
         if name.split("_")[1].lower() not in SERVICES
     }

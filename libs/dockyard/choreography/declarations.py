@@ -91,8 +91,8 @@ class CompensationRule(Generic[EventT, ResultT]):
     when: Callable[[EventT], bool] | None = None
 
 
-# A rule of either kind, as accepted by `Service.choreography`.
 Rule = ActionRule[Any, Any, Any] | CompensationRule[Any, Any]
+"""A rule of either kind, as accepted by `Service.choreography`."""
 
 
 def get_publications(rule: Rule) -> list[Publish[Any, Any]]:

@@ -6,7 +6,7 @@ from typing import Any
 from dockyard.errors import DockyardError
 
 # The packages that run in servers. Errors defined by the CLI or the tests never reach a client.
-SERVER_PACKAGES = frozenset({"libs", "services"})
+SERVER_PACKAGES = frozenset({"dockyard", "order", "payment", "inventory", "shipping", "psp"})
 
 
 def walk_subclasses(root: type[Exception]) -> Iterator[type[Exception]]:

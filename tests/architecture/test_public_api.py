@@ -1,0 +1,80 @@
+"""Tests of the framework's surface: every exported name resolves and is documented, and the shop stays out of it."""
+
+import ast
+import inspect
+import re
+from importlib import import_module
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from tests.architecture.source_files import ROOT, parse_file, text_files
+
+LIBS = ROOT / "libs"
+PUBLIC_MODULES = [
+    *sorted(".".join(stub.parent.relative_to(LIBS).parts) for stub in LIBS.rglob("__init__.pyi")),
+    "dockyard.errors",
+    "dockyard.validation",
+]
+# "Order" and "stock" are also ordinary words, so only the forms that name the shop's concepts count.
+SHOP_WORDS = re.compile(
+    r"\b(shops?|products?|skus?|cards?|shipments?|shipping|checkouts?|payments?|psp|inventory|carriers?|customers?"
+    r"|orders|ord|order (id|service|status|placed|confirmed)|(an|per|each|every) order|(in|of|the|held) stock)\b"
+)
+
+
+def find_shop_words(text: str) -> list[str]:
+    """Return the shop's terms in prose or code. Identifiers are split into words first."""
+    words = re.sub(r"(?<=[a-z])(?=[A-Z])|[_-]", " ", text).lower()
+    # SQLAlchemy's pool has an event of this name.
+    return [match[0] for match in SHOP_WORDS.finditer(re.sub(r'"checkout", self| on checkout', "", words))]
+
+
+def defining_file(module: str, name: str) -> Path:
+    """Return the file from which a public module takes a name."""
+    path = LIBS / module.replace(".", "/")
+    if not path.is_dir():
+        return path.with_suffix(".py")
+    imports = (node for node in parse_file(path / "__init__.pyi").body if isinstance(node, ast.ImportFrom))
+    source = next(node.module for node in imports if name in (alias.name for alias in node.names))
+    return path / f"{(source or name).replace('.', '/')}.py"
+
+
+def is_documented(module: str, name: str) -> bool:
+    """Return whether an exported name has a docstring. That of a constant or alias follows its assignment."""
+    value = getattr(import_module(module), name)
+    for statement, following in pairwise([*parse_file(defining_file(module, name)).body, ast.Pass()]):
+        match statement:
+            case ast.Assign(targets=[ast.Name(id=id_)]) | ast.AnnAssign(target=ast.Name(id=id_)) if id_ == name:
+                return isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant)
+    # A dataclass without a docstring gets its signature as one.
+    return bool(value.__doc__) and not value.__doc__.startswith(f"{name}(")
+
+
+@pytest.mark.parametrize("module", PUBLIC_MODULES)
+def test_every_exported_name_resolves_and_has_a_docstring(module: str) -> None:
+    names = import_module(module).__all__
+    assert names and import_module(module).__doc__
+    assert [name for name in names if not is_documented(module, name)] == []
+
+
+@pytest.mark.parametrize("package", [name for name in PUBLIC_MODULES if (LIBS / name.replace(".", "/")).is_dir()])
+def test_no_exported_name_is_hidden_by_a_module(package: str) -> None:
+    """Importing a module sets the package's attribute of that name, which would replace the exported object."""
+    directory = LIBS / package.replace(".", "/")
+    for name in import_module(package).__all__:
+        if (directory / name).is_dir() or (directory / f"{name}.py").is_file():
+            assert defining_file(package, name).stem == name and inspect.ismodule(getattr(import_module(package), name))
+
+
+@pytest.mark.xfail(reason="the shop is still being moved out of the libraries", strict=False)
+def test_the_libraries_do_not_mention_the_shop() -> None:
+    texts = {path: text for path, text in text_files() if path.startswith("libs/dockyard")}
+    assert "libs/dockyard/errors.py" in texts
+    assert {path: words for path, text in texts.items() if (words := find_shop_words(text))} == {}
+
+
+def test_shop_words_are_told_from_ordinary_words() -> None:
+    assert find_shop_words("OrderPlaced(order_id, card_token)") == ["order placed", "order id", "card"]
+    assert find_shop_words("Discard the records in order, with ORDER BY, in production.") == []
