@@ -12,16 +12,11 @@ import pytest_asyncio
 from dockyard.errors import UnavailableError
 from dockyard.grpc.client import create_channel
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.clock import SystemClock
-from inventory.entrypoints.grpc import InventoryServicer
 from order.adapters.catalogue import ReadThroughCatalogueLoader, upsert_products
 from order.domain import ORCHESTRATED
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port, serve_grpc
-from tests.integration.inventory.harness import MIGRATIONS as INVENTORY
-from tests.integration.inventory.harness import InventoryHarness, create_products, open_inventory
 from tests.integration.order.harness import OrderHarness
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -31,12 +26,11 @@ CONCURRENT_ORDERS = 200
 CALLS_MAX = 5
 
 
-class GatedInventoryServicer(InventoryServicer):
-    """Test inventory servicer that counts `ListProducts` calls and blocks them while `gate` is cleared."""
+class GatedInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
+    """A fake inventory service that counts `ListProducts` calls and blocks them while `gate` is cleared."""
 
-    def __init__(self, inventory: InventoryHarness) -> None:
-        super().__init__(inventory.application, SystemClock())
-        self.inventory = inventory
+    def __init__(self) -> None:
+        self.prices = {"lamp": 100, "rope": 100}
         self.calls = 0
         self.called = asyncio.Event()
         self.gate = asyncio.Event()
@@ -46,13 +40,17 @@ class GatedInventoryServicer(InventoryServicer):
         self.calls += 1
         self.called.set()
         await self.gate.wait()
-        return await super().ListProducts(request, context)
+        products = [
+            inventory_pb2.Product(sku=sku, price=kernel_pb2.Money(minor_units=price, currency="EUR"), revision=1)
+            for sku, price in self.prices.items()
+            if sku in request.skus
+        ]
+        return inventory_pb2.ListProductsResponse(products=products)
 
 
 @pytest_asyncio.fixture
-async def inventory(make_database: DatabaseFactory) -> AsyncIterator[GatedInventoryServicer]:
-    async with open_inventory(await make_database("inventory", INVENTORY)) as inventory:
-        yield GatedInventoryServicer(inventory)
+async def inventory() -> GatedInventoryServicer:
+    return GatedInventoryServicer()  # type: ignore[abstract]  # ListProducts is enough here
 
 
 @asynccontextmanager
@@ -73,7 +71,7 @@ async def open_catalogue(
 async def test_missing_product_is_fetched_and_can_be_ordered(
     orders: OrderHarness, inventory: GatedInventoryServicer
 ) -> None:
-    await inventory.inventory.execute(create_products("new", price=700, kite=5))
+    inventory.prices["kite"] = 700
     async with open_catalogue(orders, inventory) as catalogue:
         await catalogue.ensure_loaded(["lamp", "kite"])
         await catalogue.ensure_loaded(["kite"])
@@ -88,7 +86,7 @@ async def test_unknown_product_is_rejected_and_not_negatively_cached(
         await catalogue.ensure_loaded(["kite"])
         order = await orders.place("o1", ORCHESTRATED, "kite")
         assert f"{order.status} {order.reason}" == "rejected unknown-product"
-        await inventory.inventory.execute(create_products("new", kite=5))
+        inventory.prices["kite"] = 700
         await catalogue.ensure_loaded(["kite"])
     assert (await orders.place("o2", ORCHESTRATED, "kite")).status == "pending"
 
