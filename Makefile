@@ -9,7 +9,7 @@ UV := $(VENV)/.uv
 CLI := $(VENV)/.cli
 STAMP := $(VENV)/.installed
 # `uv pip`, with the index and certificates that pip is configured for.
-UV_PIP := PYTHONPATH=libs $(BIN)/python -m dockyard_cli.local.uv_pip
+UV_PIP := $(BIN)/python -P libs/dockyard_cli/local/uv_pip.py
 INSTALL := $(UV_PIP) install --quiet --require-hashes
 LOCK := $(UV_PIP) compile --quiet --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header
 # Installs the named servers if they are missing.

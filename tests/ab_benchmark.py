@@ -16,9 +16,10 @@ from statistics import median, quantiles
 
 import uvloop
 
+from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.clock import SystemClock, random_fraction
-from dockyard.topology import SERVICE_NAMES
-from dockyard_cli.commands.bench import build_target
+from shop.service_names import SERVICE_NAMES
+from shop.cli.bench import build_target
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import find_free_offset
@@ -92,7 +93,7 @@ class PlatformLoadGenerator:
 def platform(home: Path, options: PlatformOptions) -> Iterator[LocalPlatform]:
     platform = LocalPlatform.open(home)
     platform.up(
-        replace(options, port_offset=find_free_offset(FIRST_OFFSET)), stop_with_parent=True, report=print_stderr
+        replace(options, port_offset=find_free_offset(SHOP, FIRST_OFFSET)), stop_with_parent=True, report=print_stderr
     )
     try:
         yield platform

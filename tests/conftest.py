@@ -22,8 +22,9 @@ import redis.asyncio as redis_client
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from redis import Redis
 
+from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.local import ports
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
@@ -110,7 +111,7 @@ def private_port_offset(slot: int = 0) -> int:
 
     A test that stops and restarts its platform passes a `slot` (up to 3) that no other test uses in the meantime.
     """
-    return find_free_offset(FIRST_OFFSET + (REDIS_DATABASES + slot) * PORT_OFFSET_STEP)
+    return find_free_offset(SHOP, FIRST_OFFSET + (REDIS_DATABASES + slot) * PORT_OFFSET_STEP)
 
 
 # Tests record properties under these names for the terminal summary. Each section has a title and a label for its
@@ -317,7 +318,7 @@ def start_platform(server_directory: Path, administrator: TempDatabaseManager, r
     def start(options: PlatformOptions, *, spawn: bool = False) -> Iterator[LocalPlatform]:
         assert free_slots, "all Redis databases are in use; let some tests share a platform"
         slot = free_slots.pop(0)
-        offset = find_free_offset(FIRST_OFFSET + slot * PORT_OFFSET_STEP)
+        offset = find_free_offset(SHOP, FIRST_OFFSET + slot * PORT_OFFSET_STEP)
         redis_url = urlsplit(redis_server)._replace(path=f"/{slot}").geturl()
         platform = LocalPlatform.open(server_directory / f"platform-{slot}")
         try:

@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 from dockyard.runtime import failpoints
 from dockyard.runtime.clock import SystemClock
 from dockyard.service import serve
-from dockyard.topology import SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
 from dockyard_cli import run_without_safeguards
 from dockyard_cli.local.polling import wait_until
 

@@ -1,16 +1,17 @@
 """The `dockyard` command line application and its top-level error handling.
 
-Every module in `libs/dockyard_cli/commands/` adds its commands through a `register(app)` function.
+Every module in `libs/dockyard_cli/commands/` adds its commands through a `register(app)` function. The plugin of
+the current directory's system adds its own.
 """
 
 import pkgutil
 import re
 import shutil
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from importlib import import_module
 from itertools import groupby
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -27,19 +28,21 @@ from dockyard_cli.options_and_output import (
     print_line,
     print_stderr,
 )
+from dockyard_cli.plugins import Plugin
+from dockyard_cli.system import System, find_file
 
 # On a narrower terminal, Rich truncates long words in its help tables.
 RICH_HELP_WIDTH_MIN = 80
 
 # The sections of `dockyard --help` and their commands, in display order. Unlisted commands go under "Commands".
-HELP_SECTIONS = {
-    "Run the platform": ("up", "down", "restart", "status", "seed"),
-    "Use the shop": ("order", "product", "carrier", "call"),
+HELP_SECTIONS: Mapping[str, Sequence[str]] = {
+    "Run the platform": ("up", "down", "restart", "status"),
+    "Use the services": ("call",),
     "Inspect": ("logs", "trace", "audit"),
     "Repair": ("tx", "dead-letters", "rebuild-projection"),
-    "Test and measure": ("demo", "drill", "bench", "compare"),
-    "Prepare a deployment": ("secrets", "databases", "card-keys"),
+    "Prepare a deployment": ("migration", "secrets", "databases"),
 }
+DESCRIPTION = "Run, inspect and repair the services that dockyard.toml describes."
 
 
 class NarrowTerminalHelpCommand(TyperCommand):
@@ -56,8 +59,10 @@ class NarrowTerminalHelpCommand(TyperCommand):
 class SectionedHelpGroup(TyperGroup):
     """The CLI's top-level command group, whose `--help` lists the commands under headings such as "Inspect"."""
 
+    sections: ClassVar[Mapping[str, Sequence[str]]] = HELP_SECTIONS
+
     def list_commands(self, ctx: Any) -> list[str]:
-        listed = [name for names in HELP_SECTIONS.values() for name in names if name in self.commands]
+        listed = [name for names in self.sections.values() for name in names if name in self.commands]
         return listed + [name for name in self.commands if name not in listed]
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
@@ -65,18 +70,17 @@ class SectionedHelpGroup(TyperGroup):
             self.rich_markup_mode = None
         for name, command in self.commands.items():
             if isinstance(command, TyperCommand | TyperGroup):
-                command.rich_help_panel = _help_section(name)
+                command.rich_help_panel = self._help_section(name)
         super().format_help(ctx, formatter)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """Write the command sections in plain-text help, where Typer ignores `rich_help_panel`."""
-        for title, names in groupby(self.list_commands(ctx), _help_section):
+        for title, names in groupby(self.list_commands(ctx), self._help_section):
             with formatter.section(title):
                 formatter.write_dl([(name, self.commands[name].get_short_help_str(sys.maxsize)) for name in names])
 
-
-def _help_section(command_name: str) -> str:
-    return next((title for title, names in HELP_SECTIONS.items() if command_name in names), "Commands")
+    def _help_section(self, command_name: str) -> str:
+        return next((title for title, names in self.sections.items() if command_name in names), "Commands")
 
 
 def create_app() -> typer.Typer:
@@ -84,16 +88,26 @@ def create_app() -> typer.Typer:
 
     Command modules import slow dependencies inside their functions, so that the CLI starts quickly.
     """
+    plugin = System.find().load_plugin() if find_file() else Plugin()
+
+    class PluginHelpGroup(SectionedHelpGroup):
+        sections: ClassVar[Mapping[str, Sequence[str]]] = {
+            title: (*HELP_SECTIONS.get(title, ()), *plugin.help_sections.get(title, ()))
+            for title in (*HELP_SECTIONS, *plugin.help_sections)
+        }
+
     app = typer.Typer(
         name="dockyard",
-        cls=SectionedHelpGroup,
-        help="Run the Dockyard platform, place and inspect orders, and test it under load and failures.",
+        cls=PluginHelpGroup,
+        help=plugin.description or DESCRIPTION,
         no_args_is_help=True,
         pretty_exceptions_enable=False,
     )
     app.callback()(_global_options)
     for module in pkgutil.iter_modules(commands.__path__):
         import_module(f"{commands.__name__}.{module.name}").register(app)
+    for register in plugin.commands:
+        register(app)
     for command in _iter_commands(app):
         command.epilog = command.epilog or exit_codes_help()
         command.cls = NarrowTerminalHelpCommand

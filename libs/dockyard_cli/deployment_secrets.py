@@ -1,8 +1,8 @@
 """Generation of a deployment's secrets: one directory per service, with one file per secret setting.
 
-Existing passwords and card keys are kept, so generation is safe to repeat. Only the TLS certificates and their keys are
+Existing passwords and keys are kept, so generation is safe to repeat. Only the TLS certificates and their keys are
 replaced, whenever they are issued. The container platform mounts each directory only into its own service, which reads
-it through settings such as `DOCKYARD_ORDER_DATABASE_URL_FILE`. See docs/deployment.md.
+it through settings such as `DOCKYARD_TRIPS_DATABASE_URL_FILE`. See docs/deployment.md.
 """
 
 import fcntl
@@ -20,7 +20,8 @@ import msgspec
 
 from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
-from dockyard.topology import SERVICES
+from dockyard_cli.plugins import Secrets
+from dockyard_cli.system import System
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
@@ -32,7 +33,6 @@ from dockyard_cli.local.database_provisioning import (
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform import ServiceAddress
 from dockyard_cli.local.redis import new_namespace
-from dockyard_cli.local.service_config import new_card_keys
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
 from dockyard_cli.remote_deployment import RemoteDeployment
 
@@ -48,7 +48,6 @@ READONLY_ROLE = "dockyard_reader"
 DIRECTORY_HINT = "choose another directory"
 # A PostgreSQL identifier that needs no quoting.
 IDENTIFIER_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,62}")
-SERVICES_BY_NAME = {service.name: service for service in SERVICES}
 GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -77,7 +76,8 @@ class SecretsDirectory:
     Its methods raise `HostEnvironmentError` if a file is invalid or cannot be read or written.
     """
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, system: System) -> None:
+        self._system = system
         self._directory = directory
 
     def generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
@@ -95,7 +95,7 @@ class SecretsDirectory:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not self._directory.stat().st_mode & GROUP_OTHER_PERMISSIONS:
             return
-        unexpected = {path.name for path in self._directory.iterdir()} - {*SERVICES_BY_NAME, *NON_SERVICE_OWNERS}
+        unexpected = {path.name for path in self._directory.iterdir()} - {*self._system.services, *NON_SERVICE_OWNERS}
         if unexpected:
             raise HostEnvironmentError(
                 f"{self._directory} is accessible to other users and also contains {min(unexpected)}: "
@@ -128,21 +128,18 @@ class SecretsDirectory:
         )
         existing = next(self._directory.glob("*/redis_namespace"), None)
         namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
-        card_keys = self._generate_card_keys()
+        for generate in self._system.load_plugin().secrets:
+            created += self._store_together(generate())
         urls, reader_password = {}, _generate_password()
-        for name, service in SERVICES_BY_NAME.items():
-            role = database_name(name, "")
+        for name, service in self._system.services.items():
+            role = database_name(self._system.name, name)
             url = f"postgresql://{role}:{_generate_password()}@{servers.postgres}/{role}"
             login = self._parse_login(name, "database_url", self._get_or_create(created, name, "database_url", url))
             urls[name] = build_database_url(login.url, login.database, READONLY_ROLE, reader_password)
             if service.uses_redis:
                 self._get_or_create(created, name, "redis_url", f"redis://:{quote(redis_password)}@{servers.redis}/0")
                 self._get_or_create(created, name, "redis_namespace", namespace)
-            if service.card_key_setting:
-                self._get_or_create(
-                    created, name, service.card_key_setting, card_keys.get(service.card_key_setting, "")
-                )
-        self._get_or_create(created, TOOLS, TARGET_FILE, _build_target_json(urls))
+        self._get_or_create(created, TOOLS, TARGET_FILE, _build_target_json(self._system, urls))
         return created
 
     def _parse_redis_password(self, settings: str) -> str:
@@ -153,23 +150,25 @@ class SecretsDirectory:
             )
         return match[1]
 
-    def _generate_card_keys(self) -> dict[str, str]:
-        """Generate a key pair for encrypting card tokens, or return an empty dictionary if its files already exist.
+    def _store_together(self, secrets: Secrets) -> list[Path]:
+        """Write secrets that belong together, such as a key pair, unless they exist. Return the new files' paths.
 
         Raises:
-            HostEnvironmentError: If only one key of the pair exists.
+            HostEnvironmentError: If only some of the files exist.
         """
-        paths = [
-            self._directory / name / service.card_key_setting
-            for name, service in SERVICES_BY_NAME.items()
-            if service.card_key_setting
-        ]
-        existing = [path for path in paths if path.exists()]
-        if existing and len(existing) < len(paths):
+        files = {
+            self._directory / service / setting: value
+            for service, values in secrets.items()
+            for setting, value in values.items()
+        }
+        existing, missing = [path for path in files if path.exists()], [path for path in files if not path.exists()]
+        if existing and missing:
             raise HostEnvironmentError(
-                f"{existing[0]} exists, but the other key of the pair is missing: restore it, or delete this file too"
+                f"{existing[0]} exists, but {missing[0]}, which belongs to it, is missing: restore it, or delete both"
             )
-        return {} if existing else new_card_keys()
+        for path in existing:
+            self._read(path.parent.name, path.name)
+        return [_write_atomically(path, files[path]) for path in missing]
 
     def issue_certificates(self) -> list[Path]:
         """Issue new TLS certificates to every service, Prometheus and the CLI, and return the files written.
@@ -180,7 +179,7 @@ class SecretsDirectory:
         with self._lock():
             created: list[Path] = []
             ca_pem = self._get_or_create(created, TOOLS, CA_KEY_PAIR_FILE, create_ca())
-            for owner in (*SERVICES_BY_NAME, PROMETHEUS, TOOLS):
+            for owner in (*self._system.services, PROMETHEUS, TOOLS):
                 names = [owner, *(f"{owner}-{suffix}" for suffix in ("grpc", "admin", "2-admin"))]
                 files = (*issue_certificate(ca_pem, names), extract_ca_certificate(ca_pem))
                 for name, text in zip((CERT_FILE, KEY_FILE, CA_FILE), files, strict=True):
@@ -203,7 +202,7 @@ class SecretsDirectory:
             The database URL of each service, by service name.
         """
         owners = {
-            name: self._parse_login(name, "database_url", self._read(name, "database_url")) for name in SERVICES_BY_NAME
+            name: self._parse_login(name, "database_url", self._read(name, "database_url")) for name in self._system.services
         }
         admin_url, hint = self._read(POSTGRES, ADMIN_URL_FILE), f"correct {self._directory / POSTGRES / ADMIN_URL_FILE}"
         await provision_databases(admin_url, [self._database_spec(name, owner) for name, owner in owners.items()], hint)
@@ -291,7 +290,7 @@ def _generate_password() -> str:
     return secrets.token_urlsafe(24)
 
 
-def _build_target_json(database_urls: Mapping[str, str]) -> str:
+def _build_target_json(system: System, database_urls: Mapping[str, str]) -> str:
     """Build the JSON file that tells the CLI (`--target`) a deployment's service addresses and database URLs.
 
     Service names are used as host names, so the file works only inside the deployment's network.
@@ -300,6 +299,6 @@ def _build_target_json(database_urls: Mapping[str, str]) -> str:
         name: ServiceAddress(
             name, service.http_port, service.grpc_port, f"http://{name}-admin:{service.admin_http_port}"
         )
-        for name, service in SERVICES_BY_NAME.items()
+        for name, service in system.services.items()
     }
     return msgspec.json.encode(RemoteDeployment(services, dict(database_urls))).decode()

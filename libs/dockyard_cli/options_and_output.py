@@ -34,31 +34,11 @@ HomeOption = Annotated[
         parser=_parse_home,
         metavar="<path>",
         default_factory=default_home,
-        show_default="/var/lib/dockyard as root, else ~/.local/state/dockyard",
+        show_default="~/.local/state/dockyard/SYSTEM, or /var/lib/dockyard/SYSTEM as root",
         help="Data directory of a local instance, or the target file of a deployment.",
     ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
-PlotOption = Annotated[
-    Path | None, typer.Option(dir_okay=False, help="Save a chart to this PNG file (needs matplotlib).")
-]
-
-
-def load_plotter(module: str) -> Callable[[Any, Path], None]:
-    """Import a plot module and return its `save_chart` function, which plots a result to a file.
-
-    Call this before a long measurement, so that a missing dependency is reported at the start.
-
-    Raises:
-        HostEnvironmentError: If Matplotlib is not installed.
-    """
-    from dockyard_cli.local.errors import HostEnvironmentError
-
-    try:
-        save_chart: Callable[[Any, Path], None] = import_module(module).save_chart
-    except ModuleNotFoundError as error:
-        raise HostEnvironmentError(f"--plot requires {error.name}: run `pip install matplotlib`") from None
-    return save_chart
 
 
 def exit_codes_help(failed: str = "failure", pending: str = "") -> str:
@@ -93,13 +73,6 @@ def escape_unprintable_json(text: str) -> str:
 def _json_escape(char: str) -> str:
     utf16 = char.encode("utf-16-be", "surrogatepass")
     return "".join(f"\\u{utf16[offset : offset + 2].hex()}" for offset in range(0, len(utf16), 2))
-
-
-def format_money(amount: Mapping[str, Any]) -> str:
-    """Format a money object from an API response for display, such as `49.99 EUR`."""
-    from shop.money import Money
-
-    return str(Money(amount["minor_units"], amount["currency"]))
 
 
 def format_timestamp(timestamp: str) -> str:

@@ -2,8 +2,8 @@
 
 The file lists the address of each service and, for the audit, its database URL:
 
-    {"services": {"order": {"host": "order", "http_port": 8101, "grpc_port": 9101, "admin_url": "http://…"}, …},
-     "database_urls": {"order": "postgresql://…", …}}
+    {"services": {"trips": {"host": "trips", "http_port": 8201, "grpc_port": 9201, "admin_url": "http://…"}, …},
+     "database_urls": {"trips": "postgresql://…", …}}
 """
 
 from collections.abc import Mapping
@@ -14,7 +14,6 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
-from dockyard.topology import SERVICE_NAMES
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.platform import ServiceAddress
@@ -109,7 +108,7 @@ def audit_database_urls(platform: PlatformEndpoints) -> Mapping[str, str]:
     """
     if not platform.database_urls:
         raise HostEnvironmentError("the target file lists no databases: add `database_urls` to run the audit")
-    for name in SERVICE_NAMES:
+    for name in platform.addresses:
         if name not in platform.database_urls:
             raise HostEnvironmentError(f"the target file has no database URL for {name}: add it to `database_urls`")
         if not is_parseable_url(platform.database_urls[name]):

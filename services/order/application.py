@@ -115,7 +115,7 @@ class OrderApplicationService:
         if command.coordination == NAIVE and not self._allow_naive:
             raise InvalidRequestError(
                 "naive checkouts lose money and are not allowed here: "
-                "`dockyard up --allow-naive` or the setting ALLOW_NAIVE allows them",
+                "`dockyard up --set order.allow_naive=true` or the setting ALLOW_NAIVE allows them",
                 code="naive-not-allowed",
             )
         deadline = self._clock.monotonic() + options.wait_seconds

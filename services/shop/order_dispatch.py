@@ -4,8 +4,8 @@ from typing import Any
 from urllib.parse import quote
 
 from dockyard.errors import ConflictError, UnavailableError
-from dockyard_cli.api_client import ApiResponseError
-from dockyard_cli.retrying_http_client import RetryingHttpClient
+from dockyard_cli import ApiResponseError
+from dockyard_cli import RetryingHttpClient
 
 
 async def ship_order(services: RetryingHttpClient, order_id: str) -> dict[str, Any]:

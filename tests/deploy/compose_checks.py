@@ -20,7 +20,8 @@ from alembic.script import ScriptDirectory
 from packaging.utils import canonicalize_name
 
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import MESSAGING_SERVICES, SERVICES
+from shop.service_names import MESSAGING_SERVICES
+from tests.shop_system import SERVICES
 from dockyard_cli.local.polling import wait_until
 from tests.architecture.test_repo_hygiene import pinned_versions
 from tests.deploy.compose_helpers import (

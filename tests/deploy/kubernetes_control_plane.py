@@ -13,7 +13,7 @@ import yaml
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
 from tests.deploy.external_tools import cache_directory, listening_probe, run_go, run_process
 

@@ -12,7 +12,9 @@ import pytest
 import yaml
 
 from dockyard.runtime.settings import load_settings
-from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES, SERVICES
+from shop.service_names import MESSAGING_SERVICES
+from shop.service_names import SERVICE_NAMES
+from tests.shop_system import SERVICES
 from tests.e2e.test_readme import quick_start_commands
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 

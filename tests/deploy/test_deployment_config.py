@@ -13,7 +13,11 @@ import pytest
 import yaml
 from opentelemetry.sdk import environment_variables as otel
 
-from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES, SERVICES, ServiceSpec
+from tests.shop_system import SHOP, migrations_of
+from shop.service_names import MESSAGING_SERVICES
+from shop.service_names import SERVICE_NAMES
+from tests.shop_system import SERVICES
+from dockyard_cli import ServiceSpec
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.local import postgres
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
@@ -184,7 +188,7 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
 def test_mounted_secrets_match_the_generated_ones(tmp_path: Path) -> None:
     generated = {
         str(path.relative_to(tmp_path))
-        for path in SecretsDirectory(tmp_path).generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
+        for path in SecretsDirectory(tmp_path, SHOP).generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
     }
     generators = load_yaml("k8s/overlays/dev/kustomization.yaml")[0]["secretGenerator"]
     assert {path.removeprefix("secrets/") for item in generators for path in item["files"]} == generated

@@ -74,9 +74,9 @@ def test_every_order_finishes_correctly_although_two_services_are_killed(
 def test_naive_mode_needs_opt_in_and_violates_invariants(demo_platform: LocalPlatform) -> None:
     rejected = demo(demo_platform, CoordinationMode.NAIVE)
     assert (rejected.returncode, rejected.stdout) == (2, "")
-    assert "dockyard up --allow-naive" in rejected.stderr.splitlines()[-1]
+    assert "dockyard up --set order.allow_naive=true" in rejected.stderr.splitlines()[-1]
 
-    allowed = dockyard(demo_platform, "up", "--allow-naive")
+    allowed = dockyard(demo_platform, "up", "--set", "order.allow_naive=true")
     assert allowed.returncode == 0, allowed.stderr
     assert json.loads(allowed.stdout)["already_up"]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.topology import SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.platform import LocalPlatform
 
 # The number of random requests per operation, which `make fuzz` sets. By default only the coverage phase runs, which

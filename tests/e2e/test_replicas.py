@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import PARTICIPANTS
+from shop.service_names import PARTICIPANTS
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from order.saga import CHECKOUT_SAGAS

@@ -9,7 +9,8 @@ import pytest
 
 from dockyard.db.purge import SECONDS_PER_DAY
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import MESSAGING_SERVICES, SERVICES
+from shop.service_names import MESSAGING_SERVICES
+from tests.shop_system import SERVICES
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.audit.runner import audit_databases

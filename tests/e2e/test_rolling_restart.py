@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.audit.runner import audit_databases

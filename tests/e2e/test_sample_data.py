@@ -9,8 +9,10 @@ from typing import Any
 import httpx
 import pytest
 
-from dockyard.topology import HOST, SERVICE_NAMES
-from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from dockyard_cli import HOST
+from shop.service_names import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions
+from shop.cli.options import with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from shop.load.order_generator import CoordinationMode

@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 from redis import Redis
 
-from dockyard.topology import SERVICE_NAMES
-from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from shop.service_names import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions
+from shop.cli.options import with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
 from tests.conftest import PlatformFactory

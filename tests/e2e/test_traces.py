@@ -10,8 +10,9 @@ import grpc
 import pytest
 
 from dockyard.telemetry import names
-from dockyard.topology import SERVICE_NAMES
-from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from shop.service_names import SERVICE_NAMES
+from dockyard_cli.local.options import PlatformOptions
+from shop.cli.options import with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.traces.spans import Span, decode_spans
 from dockyard_cli.traces.trace_tree import find_traces

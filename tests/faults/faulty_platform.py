@@ -10,7 +10,7 @@ from itertools import count
 from typing import Any
 from urllib.parse import urlsplit
 
-from dockyard.topology import SERVICES
+from tests.shop_system import SERVICES
 from dockyard_cli.local.platform import LocalPlatform
 from shop.drill.fault_proxy import HOST, FaultProxyNetwork
 from tests.e2e.platform_client import PRODUCTS, PlatformClient

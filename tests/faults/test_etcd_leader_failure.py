@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.audit.runner import audit_databases

@@ -18,7 +18,8 @@ import httpx
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import HOST, PARTICIPANTS
+from dockyard_cli import HOST
+from shop.service_names import PARTICIPANTS
 from dockyard_cli.local.health_metrics import fetch_health
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform

@@ -17,8 +17,9 @@ from statistics import median
 import msgspec
 import uvloop
 
+from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
-from dockyard_cli.commands.bench import build_target
+from shop.cli.bench import build_target
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import find_free_offset
@@ -152,7 +153,7 @@ def main(arguments: Sequence[str]) -> None:
         Path(home).chmod(0o711)
         platform = LocalPlatform.open(Path(home) / "platform")
         platform.up(
-            PlatformOptions(port_offset=find_free_offset(FIRST_OFFSET)), stop_with_parent=True, report=print_stderr
+            PlatformOptions(port_offset=find_free_offset(SHOP, FIRST_OFFSET)), stop_with_parent=True, report=print_stderr
         )
         try:
             table = uvloop.run(run(platform, attacks, options.rounds, options.seconds))

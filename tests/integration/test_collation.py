@@ -9,13 +9,13 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
+from tests.shop_system import SHOP, migrations_of
 from dockyard.db.database import Database
 from dockyard.eventsourcing.projector import Projector
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.postgres_log import PostgresSagaLog
-from dockyard.topology import SERVICE_NAMES
-from dockyard_cli.local.service_config import services_at_offset
+from shop.service_names import SERVICE_NAMES
 from inventory.adapters.queries import PostgresInventoryQueries
 from order.adapters import order_projection
 from order.adapters.admin_queries import PostgresAdminQueries
@@ -26,7 +26,7 @@ from shipping.adapters.queries import PostgresShippingQueries
 from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-SERVICES = services_at_offset(0)
+SERVICES = SHOP.services_at(0)
 # A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.
 IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")
 PAGE_SIZE = 3
@@ -57,7 +57,7 @@ PageFetcher = Callable[[str], Awaitable[tuple[list[str], str]]]
 
 @asynccontextmanager
 async def seeded_database(make_database: DatabaseFactory, service: str) -> AsyncIterator[Database]:
-    url = await make_database(service, SERVICES[service].migrations)
+    url = await make_database(service, migrations_of(service))
     connection = await asyncpg.connect(url)
     for statement in ROWS[service]:
         await connection.executemany(statement, [(item,) for item in IDS])
@@ -143,7 +143,7 @@ async def test_charges_are_paged_by_id(make_database: DatabaseFactory) -> None:
 @pytest.mark.parametrize("service", SERVICE_NAMES)
 async def test_every_text_column_declares_byte_order(shared_database: DatabaseFactory, service: str) -> None:
     """Check that every text column is declared `COLLATE "C"`, which pages, cursors and lock order rely on."""
-    connection = await asyncpg.connect(await shared_database(SERVICES[service].migrations))
+    connection = await asyncpg.connect(await shared_database(migrations_of(service)))
     undeclared = await connection.fetch(
         """
         SELECT table_name, column_name FROM information_schema.columns

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.topology import SERVICE_NAMES
-from dockyard_cli.local.service_config import services_at_offset
+from tests.shop_system import SHOP, migrations_of
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import rows
 
@@ -22,5 +22,5 @@ def documented_tables(service: str) -> set[str]:
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)
 async def test_retention_doc_lists_every_table(service: str, shared_database: DatabaseFactory) -> None:
-    tables = await rows(await shared_database(services_at_offset(0)[service].migrations), TABLES)
+    tables = await rows(await shared_database(migrations_of(service)), TABLES)
     assert {table for (table,) in tables} == documented_tables(service)

@@ -15,7 +15,7 @@ from statistics import median
 import uvloop
 
 from dockyard.runtime.clock import SystemClock, random_fraction
-from dockyard_cli.commands.bench import build_target
+from shop.cli.bench import build_target
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.temp_platform import temporary_platform
@@ -116,7 +116,7 @@ def main(arguments: Sequence[str]) -> None:
     options = parser.parse_args(arguments)
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be greater than 0")
-    with temporary_platform("peers", PlatformOptions(), print_stderr) as platform:
+    with temporary_platform(PlatformOptions(), print_stderr) as platform:
         results = uvloop.run(measure(platform, options.rounds, options.seconds))
     print(format_table(results))
     print(f"Rounds: {options.rounds} of {options.seconds:g} s. Machine: {format_machine(describe_machine())}.")

@@ -15,7 +15,7 @@ from pathlib import Path
 import httpx
 
 from dockyard.runtime.clock import Clock
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
 from shop.load.http_client import HttpConnection, encode_post
 from shop.load.process_stats import read_tree_cpu_seconds

@@ -7,6 +7,7 @@ import typer
 
 from dockyard.runtime.url_validation import is_host_port
 from dockyard_cli.options_and_output import JsonOption, print_result
+from dockyard_cli.system import System
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
 
@@ -46,7 +47,7 @@ def create_secrets(
     """
     from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 
-    secrets = SecretsDirectory(directory)
+    secrets = SecretsDirectory(directory, System.find())
     created = [
         str(path)
         for path in (
@@ -69,5 +70,5 @@ def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) 
 
     from dockyard_cli.deployment_secrets import SecretsDirectory
 
-    ready = sorted(asyncio.run(SecretsDirectory(directory).create_databases()))
+    ready = sorted(asyncio.run(SecretsDirectory(directory, System.find()).create_databases()))
     print_result({"ready": ready}, as_json, lambda: f"databases are ready for {', '.join(ready)}")

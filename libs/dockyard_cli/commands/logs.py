@@ -1,11 +1,12 @@
 """The `dockyard logs` command, which shows, filters and follows the logs of a local instance."""
 
+import re
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from dockyard.topology import SERVICE_NAMES
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.options_and_output import (
     HomeOption,
     JsonOption,
@@ -15,7 +16,9 @@ from dockyard_cli.options_and_output import (
     print_stderr,
 )
 
-ORDER_ID_PREFIX = "ord_"
+# Ids have the form PREFIX_VALUE.
+ID_PATTERN = re.compile(r"[a-z]+_\w")
+SERVER_LOGS = ("postgres", "redis", "traces")
 
 
 def register(app: typer.Typer) -> None:
@@ -27,9 +30,9 @@ def logs(
     which: Annotated[
         list[str] | None,
         typer.Argument(
-            help=f"Logs to show: a service ({', '.join(SERVICE_NAMES)}), one replica such as order-2, postgres, redis "
+            help="Logs to show: a service, one replica such as trips-2, postgres, redis "
             "or supervisor. Defaults to all services and the supervisor. "
-            "Add an order id to show only the lines that mention it."
+            "Add a transaction id to show only the lines that mention it."
         ),
     ] = None,
     lines: Annotated[int, typer.Option("--lines", "-n", min=0, help="Number of recent lines to show.")] = 50,
@@ -42,9 +45,10 @@ def logs(
     """
     from dockyard_cli.local import logfiles
 
-    ids = [arg for arg in which or [] if arg.startswith(ORDER_ID_PREFIX)]
+    log_file = PlatformHomeDirectory(home).log
+    ids = [arg for arg in which or [] if ID_PATTERN.match(arg) and not log_file(arg).exists()]
     if len(ids) > 1:
-        raise typer.BadParameter("pass only one order id")
+        raise typer.BadParameter("pass only one id")
     paths = _find_logs(home, [arg for arg in which or [] if arg not in ids])
     followers = {name: logfiles.LogFollower(path) for name, path in paths.items()} if follow else {}
     if ids:
@@ -57,7 +61,7 @@ def logs(
             print_line(format_log_line(line, as_json, name if len(paths) > 1 else ""))
 
     if ids and not entries and not follow:
-        print_stderr(f"no log mentions {ids[0]}: see its timeline with `dockyard order show {ids[0]}`")
+        print_stderr(f"no log mentions {ids[0]}: see its timeline with `dockyard tx show {ids[0]}`")
     for name, line in entries[-lines:] if lines else []:
         emit(name, line)
     if followers:
@@ -73,7 +77,6 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
         InvalidRequestError: If there are no logs, or a name has no log file.
     """
     from dockyard.errors import InvalidRequestError
-    from dockyard_cli.local.platform_home import PlatformHomeDirectory
     from dockyard_cli.local.service_config import service_name
 
     available = {path.stem: path for path in sorted(PlatformHomeDirectory(home).logs.glob("*.log"))}
@@ -87,12 +90,12 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
                 f"there is no log named {name!r} in {PlatformHomeDirectory(home).logs}: "
                 f"choose one of {', '.join(available)}"
             )
-    selected = {*(names or (*SERVICE_NAMES, "supervisor"))}
+    selected = {*names} or available.keys() - SERVER_LOGS
     return {name: path for name, path in available.items() if selected & {name, service_name(name)}}
 
 
 def format_log_line(line: str, as_json: bool, log: str = "") -> str:
-    """Format a log line as text (`12:00:01.123 INFO message order_id=…`) or as one JSON object.
+    """Format a log line as text (`12:00:01.123 INFO message saga_id=…`) or as one JSON object.
 
     Lines that are not JSON, such as those of PostgreSQL, are accepted too. `log` labels the line with its source when
     several logs are shown together.

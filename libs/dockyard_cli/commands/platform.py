@@ -1,13 +1,13 @@
 """The `dockyard up`, `down`, `restart` and `status` commands, which manage a local instance."""
 
-import os
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from dockyard_cli.plugins import Plugin
+from dockyard_cli.system import System
 from dockyard_cli.api_client import not_running_message
-from dockyard_cli.commands.seed import SEED_TIMEOUT_SECONDS, render_next_steps
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -64,9 +64,13 @@ ReplicasOption = Annotated[
     typer.Option(
         "--replicas",
         metavar="SERVICE=N,…",
-        help="Replicas per service, such as order=3,payment=2. The maximum is 20, and psp always has one. "
+        help="Replicas per service, such as trips=3,hotels=2. The maximum is 20, or 1 without gRPC. "
         "The first replica uses the default ports.",
     ),
+]
+SettingsOption = Annotated[
+    list[str] | None,
+    typer.Option("--set", metavar="SERVICE.SETTING=VALUE", help="Override a setting, as in trips.log_level=DEBUG."),
 ]
 
 
@@ -74,7 +78,7 @@ def register(app: typer.Typer) -> None:
     app.command()(up)
     app.command()(down)
     app.command(epilog=exit_codes_help("a new process did not become ready, so the old one keeps running"))(restart)
-    app.command(epilog=exit_codes_help("the platform is down, or a process crashed, hangs or lags"))(status)
+    app.command(epilog=exit_codes_help("the platform is down, or a process is starting, crashed, hangs or lags"))(status)
 
 
 def up(
@@ -83,65 +87,89 @@ def up(
     port_offset: PortOffsetOption = None,
     liveness_timeout: LivenessTimeoutOption = 200.0,
     replicas: ReplicasOption = "",
-    allow_naive: Annotated[
-        bool, typer.Option("--allow-naive", help="Also accept naive orders, which lose money on any failure.")
-    ] = False,
-    seed: Annotated[bool, typer.Option(help="Load the sample catalogue and carriers, as `dockyard seed` does.")] = True,
+    settings: SettingsOption = None,
+    seed: Annotated[bool, typer.Option(help="Load the sample data, if the system's plugin has any.")] = True,
     as_json: JsonOption = False,
 ) -> None:
     """Start PostgreSQL, Redis and the services.
 
     Migrates the databases and, by default, loads the sample data. Restarts crashed processes until you press Ctrl-C or
-    run `dockyard down`. If the platform is already running, nothing changes, except that --allow-naive restarts the
-    order service with that setting.
+    run `dockyard down`. If the platform is already running, nothing changes, except that --set restarts the services
+    that it names.
     """
     import asyncio
 
-    from dockyard_cli.local.options import options_from_environ, with_naive_allowed
+    from dockyard_cli.local.options import PlatformOptions
     from dockyard_cli.local.platform import LocalPlatform
 
-    platform = LocalPlatform.open(home)
-    options = options_from_environ(os.environ, port_offset, liveness_timeout, _parse_replicas(replicas))
-    if allow_naive:
-        options = with_naive_allowed(options)
-    if detach or platform.is_up():
-        started = platform.up(options, report=_print_progress)
-        if allow_naive and not started:
-            platform.restart("order", environ=options.environ["order"])
-        if seed and started:
-            asyncio.run(_seed(platform))
-        _print_started(platform, as_json, already_up=not started, seeded=seed and started)
+    platform, options = LocalPlatform.open(home), PlatformOptions.from_environ()
+    options = replace(
+        options,
+        port_offset=port_offset,
+        liveness_timeout_seconds=liveness_timeout,
+        replicas=_parse_replicas(replicas, options.system),
+    )
+    overrides = _parse_settings(settings or [], options.system)
+    for service, values in overrides.items():
+        options = options.with_settings(service, **values)
+    plugin = options.system.load_plugin() if seed else Plugin()
+    if not (detach or platform.is_up()):
+        _run_foreground(platform, options, plugin, as_json)
+    elif platform.up(options, report=_print_progress):
+        seeded = asyncio.run(_seed(platform, plugin))
+        _print_started(platform, as_json, seeded_by=plugin if seeded else None)
     else:
-        _run_foreground(platform, options, as_json, seed=seed)
+        for service in overrides:
+            for process in platform.replicas(service):
+                platform.restart(process, environ=options.environ[service])
+        _print_started(platform, as_json, already_up=True)
 
 
-async def _seed(platform: "LocalPlatform") -> None:
-    from dockyard.runtime.clock import SystemClock
-    from shop import sample_data
+async def _seed(platform: "LocalPlatform", plugin: Plugin) -> bool:
+    """Load the plugin's sample data. Return False if it has none."""
+    if plugin.seed is None:
+        return False
+    _print_progress("loading the sample data")
+    await plugin.seed(platform.urls)
+    return True
 
-    _print_progress("loading the sample catalogue and carriers")
-    await sample_data.seed(platform.urls, SystemClock(), SEED_TIMEOUT_SECONDS)
+
+def _parse_settings(items: list[str], system: System) -> dict[str, dict[str, str]]:
+    """Parse the values of `--set` into settings by service, or raise `typer.BadParameter`."""
+    settings: dict[str, dict[str, str]] = {}
+    for item in items:
+        key, equals, value = item.partition("=")
+        service, _, name = key.partition(".")
+        if service not in system.services or not name or not equals:
+            raise typer.BadParameter(
+                f"{key!r} does not start SERVICE.SETTING=VALUE, with SERVICE one of {', '.join(system.services)}",
+                param_hint="--set",
+            )
+        settings.setdefault(service, {})[name] = value
+    return settings
 
 
-def _parse_replicas(text: str) -> dict[str, int]:
-    """Parse `--replicas` (such as `order=3,payment=2`) into counts by service, or raise `typer.BadParameter`."""
+def _parse_replicas(text: str, system: System) -> dict[str, int]:
+    """Parse `--replicas` (such as `trips=3,hotels=2`) into counts by service, or raise `typer.BadParameter`."""
+    # Only a gRPC address can list several replicas.
+    replicable = [name for name, service in system.services.items() if service.grpc_port]
     counts = {}
     for item in filter(None, text.split(",")):
         name, _, number = item.partition("=")
-        if name not in MESSAGING_SERVICES or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
+        if name not in replicable or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
             raise typer.BadParameter(
                 f"{item!r} is not SERVICE=N, with N from 1 to {REPLICAS_MAX} and SERVICE one of "
-                f"{', '.join(MESSAGING_SERVICES)}",
+                f"{', '.join(replicable)}",
                 param_hint="--replicas",
             )
         counts[name] = int(number)
     return counts
 
 
-def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_json: bool, *, seed: bool) -> None:
+def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", plugin: Plugin, as_json: bool) -> None:
     """Run the process supervisor in the foreground until it is stopped.
 
-    Once the platform is ready, load the sample data if `seed` is set, and print the URLs. If another supervisor is
+    Once the platform is ready, load the plugin's sample data and print the URLs. If another supervisor is
     already running, only wait for that one to be ready and print the URLs.
     """
     import asyncio
@@ -158,14 +186,12 @@ def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_js
 
     async def report_ready(ready: asyncio.Event) -> None:
         await ready.wait()
-        seeded = seed
         try:
-            if seed:
-                await _seed(platform)
+            seeded = await _seed(platform, plugin)
         except DockyardError as error:
             seeded = False
             _print_progress(f"the platform is up, but seeding failed: {error}")
-        _print_started(platform, as_json, already_up=False, seeded=seeded)
+        _print_started(platform, as_json, seeded_by=plugin if seeded else None)
 
     async def run() -> None:
         ready = asyncio.Event()
@@ -182,14 +208,14 @@ def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_js
             asyncio.run(run())
         except* AlreadyRunningError:
             platform.up(options)
-            _print_started(platform, as_json, already_up=True, seeded=False)
+            _print_started(platform, as_json, already_up=True)
 
 
 def _print_progress(message: str) -> None:
     print_stderr(f"· {message}")
 
 
-def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool, seeded: bool) -> None:
+def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool = False, seeded_by: Plugin | None = None) -> None:
     from rich.console import Group
 
     from dockyard_cli.client_tls import with_admin_scheme
@@ -197,7 +223,7 @@ def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool
     value = {
         "home": str(platform.home.path),
         "already_up": already_up,
-        "seeded": seeded,
+        "seeded": seeded_by is not None,
         "services": {
             name: {
                 "url": process.url,
@@ -208,7 +234,7 @@ def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool
             if name in platform.state.running
         },
     }
-    hints = [render_next_steps(platform.urls["order"])] if seeded else []
+    hints = [seeded_by.next_steps(platform.urls)] if seeded_by and seeded_by.next_steps else []
     print_result(value, as_json, lambda: Group(_urls_table(value), *hints))
 
 
@@ -234,7 +260,7 @@ def down(home: HomeOption, as_json: JsonOption = False) -> None:
 def restart(
     home: HomeOption,
     which: Annotated[
-        list[str] | None, typer.Argument(help=f"Services to restart: {', '.join(SERVICE_NAMES)}. Defaults to all.")
+        list[str] | None, typer.Argument(help="Services to restart. Defaults to all.")
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -242,7 +268,7 @@ def restart(
 
     Runs database migrations first. The new processes load the current code.
     """
-    import uvloop
+    import asyncio
 
     from dockyard.errors import InvalidRequestError
     from dockyard_cli.api_client import find_platform
@@ -254,13 +280,15 @@ def restart(
         raise InvalidRequestError(
             "only a local instance can be restarted: use `docker compose restart` or `kubectl rollout restart`"
         )
-    if unknown := {*(which or ())} - {*SERVICE_NAMES}:
+    system = platform.state.system
+    assert system is not None
+    if unknown := {*(which or ())} - {*system.services}:
         raise InvalidRequestError(
-            f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(SERVICE_NAMES)}"
+            f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(system.services)}"
         )
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
-    names = which or SERVICE_NAMES
-    uvloop.run(migrate_all({name: platform.database_urls[name] for name in names}, _print_progress))
+    names = which or [name for group in system.callers_first() for name in group if name in platform.database_urls][::-1]
+    asyncio.run(migrate_all(system, {name: platform.database_urls[name] for name in names}, _print_progress))
     pids = {}
     states = platform.state.running
     for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:

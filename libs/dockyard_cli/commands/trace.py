@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli.api_client import order_url, request_json
+from dockyard_cli.api_client import find_platform, request_json
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def _external_collector(home: Path) -> str:
 
 
 def _fetch_trace_id(home: Path, order_id: str) -> str:
-    timeline = request_json(order_url(home), "GET", f"/v1/orders/{quote(order_id, safe='')}/timeline")
+    timeline = request_json(find_platform(home).urls["order"], "GET", f"/v1/orders/{quote(order_id, safe='')}/timeline")
     return str(timeline["trace_id"])
 
 

@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli import dead_letter_commands
 from dockyard_cli.api_client import (
     IDEMPOTENCY_KEY_HEADER,
     AdminUrlOption,
@@ -46,7 +45,6 @@ def register(app: typer.Typer) -> None:
     for command in (show, retry, skip, compensate, close, actions):
         transactions.command()(command)
     app.add_typer(transactions, name="tx")
-    app.add_typer(dead_letter_commands.create_app(), name="dead-letters")
 
 
 def list_transactions(

@@ -9,7 +9,6 @@ import asyncpg
 
 from dockyard.db.postgres import CONNECT_ERRORS, connect, describe_connect_error
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
-from dockyard.topology import SERVICES
 from dockyard_cli.local.errors import HostEnvironmentError
 
 VERSION_MIN = 140_000
@@ -34,8 +33,8 @@ class DatabaseSpec:
     password: str
 
 
-def database_name(service: str, suffix: str) -> str:
-    return f"dockyard_{service}{suffix}"
+def database_name(system: str, service: str, suffix: str = "") -> str:
+    return f"{system}_{service}{suffix}"
 
 
 async def provision_databases(
@@ -152,7 +151,7 @@ async def _create_database(
     except PRIVILEGE_ERROR:
         raise HostEnvironmentError(
             f"cannot create databases in {_describe_server(admin_url)}: grant the user CREATEDB, "
-            f"or have an administrator create {', '.join(database_name(service.name, '') for service in SERVICES)}"
+            f"or have an administrator create {name} and the databases of the other services"
         ) from None
 
 

@@ -18,6 +18,7 @@ import msgspec
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.system import SystemFileError
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +144,7 @@ async def _supervise(home: PlatformHomeDirectory, args: SupervisorArgs, writer: 
         await supervisor.run(on_ready=lambda _: writer.finish(StartupStatusMessage(outcome="up")))
     except AlreadyRunningError:
         writer.finish(StartupStatusMessage(outcome="already-up"))
-    except HostEnvironmentError as error:
+    except (HostEnvironmentError, SystemFileError) as error:
         writer.finish(StartupStatusMessage(outcome="problem", error=str(error)))
         raise
 

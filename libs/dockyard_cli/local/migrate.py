@@ -1,40 +1,108 @@
-"""Schema migration for the databases of a local instance."""
+"""Schema migration for the databases of a local instance.
 
+The migrations run in one child process, so the supervisor never imports a service's code, and the services share the
+cost of their imports. The child is `python -m dockyard_cli.local.migrate`, with its task as JSON on standard input.
+"""
+
+import asyncio
+import os
+import sys
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
-from asyncpg import PostgresError
-from sqlalchemy.exc import SQLAlchemyError
+import msgspec
 
-from dockyard.db.schema import SchemaMismatchError, migrate
-from dockyard.errors import StartupError
-from dockyard.topology import SERVICES
 from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.system import System, SystemFileError
+
+# The child prints this before the name of each service whose schema it has changed.
+MIGRATED_MARKER = "migrated: "
 
 
-async def migrate_all(urls: Mapping[str, str], report: Callable[[str], None], home: Path | None = None) -> None:
-    """Run the pending schema migrations on each service database in `urls`, starting with the order service's.
+@dataclass(frozen=True, slots=True)
+class _Task:
+    system: System
+    urls: dict[str, str]
+    home: str
+
+
+async def migrate_all(
+    system: System, urls: Mapping[str, str], report: Callable[[str], None], home: Path | None = None
+) -> None:
+    """Run the pending schema migrations on each service database in `urls`.
 
     Args:
+        system: The system that the services belong to.
         urls: The URLs of the databases to migrate, by service name.
         report: Called with a progress message that names the migrated services, if there are any.
-        home: The data directory to name in the error message if its databases cannot be migrated. None if the
+        home: The data directory to name in the error message if its databases are too old to migrate. None if the
             databases are stored elsewhere.
 
     Raises:
-        HostEnvironmentError: If a database cannot be migrated.
+        HostEnvironmentError: If a service cannot be imported or its database cannot be migrated.
     """
-    # The coordinator goes first: only it can resolve the prepared transactions that lock the participants' tables.
-    services = [service for service in reversed(SERVICES) if service.name in urls]
+    pipe = asyncio.subprocess.PIPE
+    child = await asyncio.create_subprocess_exec(
+        sys.executable, "-P", "-m", __name__, stdin=pipe, stdout=pipe, stderr=pipe, env=dict(os.environ)
+    )
     try:
-        migrated = [service.name for service in services if await migrate(urls[service.name], service.migrations)]
-    except (PostgresError, SQLAlchemyError, StartupError, OSError) as error:
-        if home and isinstance(error, SchemaMismatchError):
-            raise HostEnvironmentError(
-                f"{error}. To start again without data, delete {home}, or choose another directory with --home"
-            ) from error
-        raise HostEnvironmentError(
-            f"the schemas could not be migrated: {str(error) or type(error).__name__}"
-        ) from error
-    if migrated:
+        output, errors = await child.communicate(msgspec.json.encode(_Task(system, dict(urls), str(home or ""))))
+    except asyncio.CancelledError:
+        child.kill()
+        await child.wait()
+        raise
+    if child.returncode:
+        lines = errors.decode(errors="replace").strip().splitlines()
+        raise HostEnvironmentError(lines[-1] if lines else f"the migrations ended with code {child.returncode}")
+    lines = output.decode(errors="replace").splitlines()
+    if migrated := [line.removeprefix(MIGRATED_MARKER) for line in lines if line.startswith(MIGRATED_MARKER)]:
         report("migrated " + ", ".join(sorted(migrated)))
+
+
+def find_migrations(system: System, name: str) -> Path:
+    """Import a service and return the directory of its migrations."""
+    main = system.import_module(f"{system.services[name].package}.main")
+    directory: Path = (getattr(main, "PROCESS", None) or main.service).migrations
+    return directory
+
+
+async def _migrate(task: _Task, name: str) -> None:
+    """Migrate one service's database, or exit with a one-line description of the failure."""
+    import traceback
+
+    from dockyard.db.migrate import PreReleaseSchemaError, migrate
+
+    try:
+        directory = find_migrations(task.system, name)
+    except SystemFileError as error:
+        sys.exit(str(error))
+    except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
+        frames = traceback.extract_tb(error.__traceback__)
+        own = [frame for frame in frames if frame.filename.startswith(task.system.sources)] or frames
+        sys.exit(f"{name} cannot be imported: {_describe(error)} (in {own[-1].filename}, line {own[-1].lineno})")
+    try:
+        if await migrate(task.urls[name], directory):
+            print(MIGRATED_MARKER + name, flush=True)
+    except Exception as error:  # noqa: BLE001  (so may its migrations)
+        if task.home and isinstance(error, PreReleaseSchemaError):
+            sys.exit(
+                f"{task.home} contains data of a pre-release version, which cannot be migrated:"
+                " delete that directory, or choose another one with --home"
+            )
+        sys.exit(f"the schema of {name} could not be migrated: {_describe(error)}")
+
+
+def _describe(error: Exception) -> str:
+    return " ".join(f"{type(error).__name__}: {error}".split())
+
+
+def _main() -> None:
+    task = msgspec.json.decode(sys.stdin.buffer.read(), type=_Task)
+    # Coordinators go first: only they can resolve the prepared transactions that lock their participants' tables.
+    for name in (name for group in task.system.callers_first() for name in group if name in task.urls):
+        asyncio.run(_migrate(task, name))
+
+
+if __name__ == "__main__":
+    _main()

@@ -3,12 +3,11 @@
 Example:
     platform = LocalPlatform.open(home)
     platform.up()
-    pid = platform.kill("payment")  # SIGKILL. The supervisor restarts the service.
-    platform.wait_ready("payment", not_pid=pid)
+    pid = platform.kill("hotels")  # SIGKILL. The supervisor restarts the service.
+    platform.wait_ready("hotels", not_pid=pid)
     platform.down()
 """
 
-import os
 import signal
 import subprocess
 from collections.abc import Callable, Mapping
@@ -19,25 +18,23 @@ from pathlib import Path
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
-from dockyard.topology import HOST, ServiceSpec
+from dockyard_cli.system import HOST, ServiceSpec
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.local import control_requests, orphans, state
 from dockyard_cli.local.detached_supervisor import SupervisorArgs, launch_supervisor
 from dockyard_cli.local.errors import HostEnvironmentError
-from dockyard_cli.local.options import PlatformOptions, options_from_environ
+from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.processes import send_signal, wait_for_exit
 from dockyard_cli.local.service_config import (
     process_names,
-    service_environ,
-    service_name,
-    services_at_offset,
+    process_environ,
     with_replicas,
 )
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
 
-# Covers all shutdown stages: the order service, then the other services, then the servers.
+# Covers all shutdown stages: the services, group by group, and then the servers.
 STOP_TIMEOUT_SECONDS = 60.0
 READY_TIMEOUT_SECONDS = 60.0
 # The new process becomes ready, then the old one drains and exits.
@@ -114,7 +111,7 @@ class LocalPlatform:
         Raises:
             HostEnvironmentError: If the platform cannot be started.
         """
-        options = options or options_from_environ(os.environ)
+        options = options or PlatformOptions.from_environ()
         started, process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
         if started:
             # Any previous supervisor has exited, or the new one could not have locked the data directory.
@@ -135,12 +132,15 @@ class LocalPlatform:
             raise HostEnvironmentError(
                 f"a concurrent start in {self._home.path} failed (see {self._home.log('supervisor')}): try again"
             )
+        system = self.state.system
+        if system is not None and system.name != options.system.name:
+            raise HostEnvironmentError(f"{self._home.path} is already up with the system {system.name}: check --home")
         if options.port_offset not in (None, offset):
             raise HostEnvironmentError(
                 f"{self._home.path} is already up with port offset {offset}: run `dockyard down` first, "
                 f"or start another instance with --home"
             )
-        if options.replicas and running != {*process_names(options.services, options.replicas)}:
+        if options.replicas and running != {*process_names(options.service_names, options.replicas)}:
             raise HostEnvironmentError(
                 f"{self._home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
             )
@@ -177,13 +177,13 @@ class LocalPlatform:
     @property
     def services(self) -> Mapping[str, ServiceSpec]:
         """All services of the local platform by name, with their ports, including those that are not running."""
-        return services_at_offset(self.state.persistent.port_offset)
+        current = self.state
+        return current.system.services_at(current.persistent.port_offset) if current.system else {}
 
     @property
     def processes(self) -> Mapping[str, ServiceSpec]:
-        """All service processes by name, with their ports. Additional replicas are named like `order-2`."""
-        persistent = self.state.persistent
-        return with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
+        """All service processes by name, with their ports. Additional replicas are named like `trips-2`."""
+        return with_replicas(self.services, self.state.persistent.replica_ports)
 
     def replicas(self, name: str) -> Mapping[str, ServiceSpec]:
         """Return the processes of the service `name`, with their ports, by process name."""
@@ -222,9 +222,7 @@ class LocalPlatform:
 
     def environment(self, name: str) -> dict[str, str]:
         """Return the environment variables that the supervisor sets for a service process."""
-        current = self.state
-        urls = current.database_urls[service_name(name)], current.redis_url, current.otlp_endpoint
-        return service_environ(name, self.processes, *urls, current.persistent)
+        return process_environ(name, self.state)
 
     def process_state(self, name: str) -> RecordedProcessState:
         """Return the recorded state of a service or server process.
@@ -266,13 +264,16 @@ class LocalPlatform:
             raise NotFoundError(f"{name} exited before the signal was sent")
         return process.pid
 
-    def restart(
-        self, name: str, environ: Mapping[str, str] | None = None, environ_once: Mapping[str, str] | None = None
-    ) -> int:
+    def restart(self, name: str, environ: Mapping[str, str] | None = None, *, failpoint: str = "") -> int:
         """Stop a service gracefully, start it again, and return the new pid once it is ready.
 
-        `environ` replaces the service's extra environment variables. `environ_once` applies only to the next start.
+        Args:
+            name: The name of the service, or of one of its replicas.
+            environ: Replaces the service's extra environment variables. By default they are kept.
+            failpoint: The failpoint at which the new process kills itself. The supervisor then restarts it without one.
+                Wait for that with `wait_ready(name, not_pid=pid)`.
         """
+        environ_once = self.processes[name].to_environ({"failpoint": failpoint}) if failpoint else {}
         self._send_request(name, should_run=True, environ=environ, environ_once=environ_once)
         return self.wait_ready(name)
 

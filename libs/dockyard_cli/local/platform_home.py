@@ -8,12 +8,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard_cli.system import System, find_file
 
 ROOT_HOME = Path("/var/lib/dockyard")
 
 
-def default_home(environ: Mapping[str, str] = os.environ, uid: int | None = None) -> Path:
-    """Return the default data directory: /var/lib/dockyard for root, otherwise $XDG_STATE_HOME/dockyard.
+def default_home() -> Path:
+    """Return the default data directory of the current directory's system, which is named after the system."""
+    return homes_directory() / (System.find().name if find_file() else "")
+
+
+def homes_directory(environ: Mapping[str, str] = os.environ, uid: int | None = None) -> Path:
+    """Return the parent of default data directories: /var/lib/dockyard for root, otherwise $XDG_STATE_HOME/dockyard.
 
     If XDG_STATE_HOME is unset or relative, ~/.local/state is used in its place.
     """
@@ -65,8 +71,11 @@ class PlatformHomeDirectory:
         """
         try:
             # Under root, PostgreSQL runs as another user, which needs permission to traverse this directory.
+            mode = 0o711 if os.geteuid() == 0 else 0o700
+            if self.path.parent == homes_directory():
+                self.path.parent.mkdir(mode=mode, parents=True, exist_ok=True)
             if not self.path.exists():
-                self.path.mkdir(mode=0o711 if os.geteuid() == 0 else 0o700, parents=self.path == default_home())
+                self.path.mkdir(mode=mode)
             self.logs.mkdir(mode=0o700, exist_ok=True)
         except FileNotFoundError:
             raise HostEnvironmentError(

@@ -5,7 +5,7 @@ import secrets
 import socket
 from collections import deque
 
-from dockyard.topology import HOST
+from dockyard_cli.system import HOST
 from dockyard_cli.local.errors import HostEnvironmentError
 
 # Above the service ports of most instances, and below the ephemeral port range of Linux.

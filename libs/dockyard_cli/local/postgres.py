@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
-from dockyard.topology import HOST
+from dockyard_cli.system import HOST
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
@@ -25,7 +25,7 @@ START_TIMEOUT_SECONDS = 60.0
 STOP_TIMEOUT_SECONDS = 20.0
 PID_FILE = "postmaster.pid"
 # Until its first checkpoints, a server has no WAL segments to recycle, and commits wait while it fills each new one
-# with zeros. With the default of 16 MB, that delays one order in a thousand by 100 ms or more.
+# with zeros. With the default of 16 MB, that delays one commit in a thousand by 100 ms or more.
 WAL_SEGMENT_MB = 2
 
 # fsync and synchronous_commit stay on, so that durability is the same as in production.
@@ -33,7 +33,7 @@ SETTINGS = {
     "listen_addresses": HOST,
     "unix_socket_directories": "",
     "max_connections": "200",
-    # Two-phase commit needs one per participant for each order in flight.
+    # Two-phase commit needs one per participant for each transaction in flight.
     "max_prepared_transactions": "256",
     "shared_buffers": "256MB",
     "max_wal_size": "2GB",

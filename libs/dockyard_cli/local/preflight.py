@@ -6,16 +6,20 @@ from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
 from dockyard_cli.local.errors import HostEnvironmentError
-from dockyard_cli.local.service_config import new_card_keys
+from dockyard_cli.plugins import Plugin
 from dockyard_cli.local.state import PersistentPortsAndSecrets
 
 
-def with_secrets(persistent: PersistentPortsAndSecrets, names: Sequence[str]) -> PersistentPortsAndSecrets:
-    """Return the platform's saved secrets, generating any missing database password or card encryption key."""
-    fresh = {name: secrets.token_urlsafe(24) for name in names if name not in persistent.role_passwords}
-    return replace(
-        persistent, role_passwords=persistent.role_passwords | fresh, card_keys=persistent.card_keys or new_card_keys()
-    )
+def with_secrets(
+    persistent: PersistentPortsAndSecrets, names: Sequence[str], plugin: Plugin
+) -> PersistentPortsAndSecrets:
+    """Return the platform's saved secrets, generating any missing database password or secret of the plugin."""
+    passwords = {name: secrets.token_urlsafe(24) for name in names} | persistent.role_passwords
+    settings = dict(persistent.secret_settings)
+    for generate in plugin.secrets:
+        for service, values in generate().items():
+            settings[service] = {**values, **settings.get(service, {})}
+    return replace(persistent, role_passwords=passwords, secret_settings=settings)
 
 
 async def check_redis(url: str, namespace: str) -> None:

@@ -312,6 +312,7 @@ class RestartingProcessMonitor:
         await self.stop()
         # Let `run` finish its current iteration, including any backoff delay, before the next start.
         await self._stopped.wait()
+        self._consecutive_crashes = 0
         self.state = replace(self.state, serial=serial)
         self._set_phase("starting" if should_run else "stopped")
         if should_run:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
-from dockyard.topology import HOST, SERVICE_NAMES, ServiceSpec
+from dockyard_cli.system import HOST, ServiceSpec
 from dockyard_cli.local import postgres, redis
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -44,6 +44,8 @@ DRAIN_SECONDS = 6.0
 # Allows extra time for the interpreter to exit on a busy machine.
 SERVICE_STOP_TIMEOUT_SECONDS = DRAIN_SECONDS + 7.0
 TRACES_STOP_TIMEOUT_SECONDS = 3.0
+# When more service processes start at once, the readiness timeout grows in proportion.
+PROCESSES_PER_READY_TIMEOUT = 5
 
 
 def assign_ports_and_passwords(
@@ -201,9 +203,9 @@ def service_spec(
     the safeguards to switch off; see `dockyard_cli.run_without_safeguards`.
     """
     module = (
-        ["dockyard_cli.run_without_safeguards", service.name, disabled_safeguards]
+        ["dockyard_cli.run_without_safeguards", service.package, disabled_safeguards]
         if disabled_safeguards
-        else ["dockyard", service.name]
+        else ["dockyard", service.package]
     )
     rolling_environ = {
         f"{service.env_prefix}REUSE_PORT": "true",
@@ -218,7 +220,7 @@ def service_spec(
                 argv=[sys.executable, "-P", "-m", *module],
                 log=home.log(name),
                 parent_death_signal=signal.SIGKILL,
-                environ=rolling_environ | inherited_environ(os.environ) | dict(environ()),
+                environ=rolling_environ | dict(service.environ) | inherited_environ(os.environ) | dict(environ()),
                 directory=home.path,
             )
         )
@@ -239,7 +241,7 @@ def service_spec(
         liveness_probe=is_responsive,
         stop_signals=((signal.SIGINT, SERVICE_STOP_TIMEOUT_SECONDS),),
         drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
-        ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / len(SERVICE_NAMES)),
+        ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / PROCESSES_PER_READY_TIMEOUT),
         # The services spend seconds on imports. Polling more often would only compete with them for CPU.
         ready_poll_seconds=0.05,
     )

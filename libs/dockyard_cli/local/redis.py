@@ -9,7 +9,7 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from dockyard.topology import HOST
+from dockyard_cli.system import HOST
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.polling import wait_ready

@@ -1,12 +1,13 @@
 """Ports, process names and environment variables for the services of a local instance."""
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
-from dockyard.topology import SERVICES, ServiceSpec
+from dockyard_cli.system import ServiceSpec, System
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.ports import is_free
-from dockyard_cli.local.state import PersistentPortsAndSecrets
+from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
 
 PORT_OFFSET_MAX = 50_000
 # Keeps the ports below the ephemeral port range of Linux, which starts at 32768.
@@ -15,17 +16,8 @@ FREE_OFFSET_MAX = 23_000
 PORT_OFFSET_STEP = 40
 
 
-# Makes the order service accept the naive coordination mode.
-NAIVE_SETTINGS = {"DOCKYARD_ORDER_ALLOW_NAIVE": "true"}
-
-
-def services_at_offset(offset: int) -> Mapping[str, ServiceSpec]:
-    """Return the services with `offset` added to every port, so that several instances can run side by side."""
-    return {item.name: item.with_port_offset(offset) for item in SERVICES}
-
-
 def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
-    """Return the process name of each replica of `services`, such as `order`, `order-2` and `order-3`."""
+    """Return the process name of each replica of `services`, such as `trips`, `trips-2` and `trips-3`."""
     return [
         f"{name}-{number}" if number > 1 else name
         for name in services
@@ -60,14 +52,14 @@ def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, adm
     return replace(service, http_port=http, admin_http_port=admin_http, grpc_port=grpc, admin_grpc_port=admin_grpc)
 
 
-def find_free_offset(start: int) -> int:
+def find_free_offset(system: System, start: int) -> int:
     """Return the first offset from `start` that, added to the services' default ports, gives only free ports.
 
     Raises:
         HostEnvironmentError: If there is no such offset.
     """
     for offset in range(start, FREE_OFFSET_MAX, PORT_OFFSET_STEP):
-        if all(is_free(port) for service in services_at_offset(offset).values() for port in service.ports):
+        if all(is_free(port) for service in system.services_at(offset).values() for port in service.ports):
             return offset
     raise HostEnvironmentError(
         f"no port offset from {start} to {FREE_OFFSET_MAX} has all its ports free: stop unused instances or servers"
@@ -76,38 +68,43 @@ def find_free_offset(start: int) -> int:
 
 def service_environ(
     name: str,
-    services: Mapping[str, ServiceSpec],
+    system: System,
     database_url: str,
     redis_url: str,
     otlp_endpoint: str,
     persistent: PersistentPortsAndSecrets,
 ) -> dict[str, str]:
-    """Build the environment variables for a service process: ports, database, Redis, keys and peers.
-
-    The address of a gRPC peer lists all of its replicas.
-    """
-    service = services[name]
+    """Build the environment variables that the supervisor manages for a process: ports, servers, secrets and peers."""
+    processes = with_replicas(system.services_at(persistent.port_offset), persistent.replica_ports)
+    service = processes[name]
     ports = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
-    fields = {port: str(number) for port in ports if (number := getattr(service, port))}
-    fields["database_url"] = database_url
+    settings: dict[str, object] = {port: number for port in ports if (number := getattr(service, port))}
+    settings["database_url"] = database_url
     if service.uses_redis:
-        fields |= {"redis_url": redis_url, "redis_namespace": persistent.redis_namespace}
-    if service.card_key_setting:
-        fields[service.card_key_setting] = persistent.card_keys.get(service.card_key_setting, "")
-    for field, (peer, by_grpc) in (service.peers or {}).items():
-        peers = [item for item in services.values() if item.name == peer]
-        scheme = "ipv4:" if len(peers) > 1 else ""
-        fields[field] = scheme + ",".join(item.grpc_address for item in peers) if by_grpc else peers[0].url
-    variables = {f"{service.env_prefix}{field.upper()}": value for field, value in fields.items()}
-    return variables | ({"OTEL_EXPORTER_OTLP_ENDPOINT": otlp_endpoint} if otlp_endpoint else {})
+        settings |= {"redis_url": redis_url, "redis_namespace": persistent.redis_namespace}
+    settings |= persistent.secret_settings.get(service.name, {})
+    peers = {
+        **{peer: _grpc_target(peer, processes) for peer in system.grpc_peers(service.name)},
+        **{peer: processes[peer].url for peer in service.http_peers},
+        **service.external_peers,
+    }
+    if peers:
+        settings["peers"] = peers
+    return service.to_environ(settings) | ({"OTEL_EXPORTER_OTLP_ENDPOINT": otlp_endpoint} if otlp_endpoint else {})
 
 
-def new_card_keys() -> dict[str, str]:
-    """Generate the key pair for encrypting card tokens, and return the keys by setting name."""
-    from dockyard.runtime.envelope_encryption import generate_key_pair
+def process_environ(name: str, state: RecordedPlatformState) -> dict[str, str]:
+    """Return the managed environment variables of a process of a started instance, and its import path."""
+    assert state.system is not None
+    urls = state.database_urls[service_name(name)], state.redis_url, state.otlp_endpoint
+    import_path = os.pathsep.join(filter(None, (*state.system.sources, os.environ.get("PYTHONPATH"))))
+    return service_environ(name, state.system, *urls, state.persistent) | {"PYTHONPATH": import_path}
 
-    private, public = generate_key_pair()
-    return {"card_private_keys": private, "card_public_key": public}
+
+def _grpc_target(service: str, processes: Mapping[str, ServiceSpec]) -> str:
+    """Return the gRPC address of a service, which lists all of its replicas."""
+    addresses = [process.grpc_address for process in processes.values() if process.name == service]
+    return ("ipv4:" if len(addresses) > 1 else "") + ",".join(addresses)
 
 
 def check_no_overrides(names: Mapping[str, str], environ: Mapping[str, str]) -> None:

@@ -12,6 +12,7 @@ import msgspec
 from dockyard.runtime.process_liveness import ProcessIdentity
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.system import System
 
 FORMAT_VERSION = 1
 
@@ -31,8 +32,8 @@ class PersistentPortsAndSecrets:
     replica_ports: dict[str, list[int]] = field(default_factory=dict)
     # Passwords of the database roles, by service.
     role_passwords: dict[str, str] = field(default_factory=dict, repr=False)
-    # The key pair for encrypting card tokens, by setting name.
-    card_keys: dict[str, str] = field(default_factory=dict, repr=False)
+    # The secrets that the system's plugin has generated, by service and setting.
+    secret_settings: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
 
     def at_offset(self, offset: int) -> "PersistentPortsAndSecrets":
         """Return the platform's saved ports and secrets, adjusted to the offset that is added to all its ports.
@@ -67,6 +68,8 @@ class RecordedPlatformState:
     """Contents of a local instance's state file: phase, connection URLs, secrets and processes."""
 
     format: int = FORMAT_VERSION
+    # The system as it was when the instance last started.
+    system: System | None = None
     persistent: PersistentPortsAndSecrets = field(default_factory=PersistentPortsAndSecrets)
     # "down", "starting", "up" or "stopping".
     phase: str = "down"

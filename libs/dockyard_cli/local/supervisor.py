@@ -1,7 +1,7 @@
 """Process supervisor that starts, monitors and stops all processes of a local instance.
 
 At startup it terminates orphaned processes, reserves ports, starts the servers, creates and migrates the databases, and
-starts the services. At shutdown it stops the order service, then the other services, then the servers.
+starts the services. At shutdown it stops each service before those that it calls, and then the servers.
 
 The supervisor runs inside `dockyard up`, or in the background (see `dockyard_cli.local.detached_supervisor`). If it is
 killed, Linux terminates its children (see `dockyard_cli.local.child_process`). After startup it survives process
@@ -20,7 +20,6 @@ from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.process_liveness import identify_process
 from dockyard.telemetry.logs import get_logger
-from dockyard.topology import COORDINATOR, PARTICIPANTS
 from dockyard_cli.local import control_requests, logfiles, orphans, state
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -45,10 +44,11 @@ from dockyard_cli.local.process_specs import (
 from dockyard_cli.local.service_config import (
     assign_replica_ports,
     check_no_overrides,
+    process_environ,
     process_names,
     service_environ,
     service_name,
-    services_at_offset,
+    find_free_offset,
     with_replicas,
 )
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
@@ -56,8 +56,7 @@ from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatform
 LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # Interval between attempts to write the state file after a failure.
 SAVE_RETRY_INTERVAL_SECONDS = 1.0
-# The order service stops first, because it needs the other services to finish its orders in flight.
-STOP_STAGES = ((COORDINATOR,), PARTICIPANTS, ("psp",), ("redis", "traces"), ("postgres",))
+SERVER_STOP_STAGES = (("redis", "traces"), ("postgres",))
 SERVERS = frozenset({"redis", "postgres", "traces"})
 
 log = get_logger(__name__)
@@ -80,13 +79,14 @@ class Supervisor:
     ) -> None:
         self._home = home
         self._options = options
+        self._system = options.system
         self._clock = clock
         self._on_progress = report
         self._watcher = ChildExitWatcher()
         self._reservations = PortReservations()
         self._request_pending = asyncio.Event()
         self._monitors: dict[str, RestartingProcessMonitor] = {}
-        self._names = process_names(options.services, options.replicas)
+        self._names = process_names(options.service_names, options.replicas)
         self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
         self._environ_once = {name: dict(options.environ_once.get(name, {})) for name in self._names}
         self._state = RecordedPlatformState()
@@ -146,20 +146,19 @@ class Supervisor:
             raise _primary_error(errors) from errors
 
     async def _start(self, group: asyncio.TaskGroup) -> None:
-        offset = self._state.persistent.port_offset if self._options.port_offset is None else self._options.port_offset
-        services = {
-            name: service for name, service in services_at_offset(offset).items() if name in self._options.services
-        }
+        self._check_home_matches_system()
+        offset = self._choose_port_offset()
+        services = {name: self._system.services[name].with_port_offset(offset) for name in self._options.service_names}
+        secrets = with_secrets(PersistentPortsAndSecrets(), (), self._system.load_plugin())
         for name in services:
-            check_no_overrides(
-                service_environ(name, services_at_offset(offset), "", "", "", PersistentPortsAndSecrets()), os.environ
-            )
+            check_no_overrides(service_environ(name, self._system, "", "", "", secrets), os.environ)
         reserve_ports(services, self._reservations)
         persistent = self._state.persistent.at_offset(offset)
         logfiles.rotate(self._home.logs)
         self._update_state(
             replace(
                 self._state,
+                system=self._system,
                 persistent=persistent,
                 phase="starting",
                 supervisor=identify_process(os.getpid()),
@@ -175,6 +174,21 @@ class Supervisor:
         await self._provision_databases(tuple(services))
         if not self._options.provision_only:
             await self._start_services(group)
+
+    def _check_home_matches_system(self) -> None:
+        previous = self._state.system
+        if previous is not None and previous.name != self._system.name:
+            raise HostEnvironmentError(
+                f"{self._home.path} holds the data of the system {previous.name}, not {self._system.name}: "
+                "choose another directory with --home"
+            )
+
+    def _choose_port_offset(self) -> int:
+        """Return the requested offset, or the previous one. A system with default ports moves away from busy ones."""
+        if self._options.port_offset is not None:
+            return self._options.port_offset
+        previous = self._state.persistent.port_offset
+        return previous if self._system.has_fixed_ports else find_free_offset(self._system, previous)
 
     async def _start_servers(self, group: asyncio.TaskGroup) -> None:
         """Start PostgreSQL, Redis and the trace receiver, unless they are external, and wait until they are ready."""
@@ -211,27 +225,16 @@ class Supervisor:
             if self._options.postgres_url and self._state.persistent.port_offset
             else ""
         )
-        persistent = self._save_secrets(with_secrets(self._state.persistent, names))
-        specs = [DatabaseSpec(name, database_name(name, suffix), persistent.role_passwords[name]) for name in names]
+        persistent = self._save_secrets(with_secrets(self._state.persistent, names, self._system.load_plugin()))
+        specs = [DatabaseSpec(name, database_name(self._system.name, name, suffix), persistent.role_passwords[name]) for name in names]
         urls = await provision_databases(self._state.postgres_url, specs)
-        await migrate_all(urls, self._report, None if self._options.postgres_url else self._home.path)
+        await migrate_all(self._system, urls, self._report, None if self._options.postgres_url else self._home.path)
         self._update_state(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
         """Start all service processes concurrently, and wait until they are ready."""
         persistent = self._state.persistent
-        all_processes = with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
-        managed_environ = {
-            name: service_environ(
-                name,
-                all_processes,
-                self._state.database_urls[service_name(name)],
-                self._state.redis_url,
-                self._state.otlp_endpoint,
-                persistent,
-            )
-            for name in self._names
-        }
+        all_processes = with_replicas(self._system.services_at(persistent.port_offset), persistent.replica_ports)
         self._report("starting " + ", ".join(self._names))
         monitors = [
             self._start_monitor(
@@ -240,7 +243,7 @@ class Supervisor:
                     name,
                     all_processes[name],
                     self._home,
-                    partial(self._next_environ, name, managed_environ[name]),
+                    partial(self._next_environ, name),
                     len(self._names),
                     self._options.disabled_safeguards.get(service_name(name), ""),
                 ),
@@ -250,10 +253,10 @@ class Supervisor:
         for monitor in monitors:
             await monitor.wait_first_ready()
 
-    def _next_environ(self, name: str, managed_environ: Mapping[str, str]) -> dict[str, str]:
+    def _next_environ(self, name: str) -> dict[str, str]:
         """Return the environment for the next start of a service process, and clear its one-time variables."""
         environ_once, self._environ_once[name] = self._environ_once[name], {}
-        return {**managed_environ, **self._environ[name], **environ_once}
+        return {**process_environ(name, self._state), **self._environ[name], **environ_once}
 
     def _start_monitor(self, group: asyncio.TaskGroup, spec: SupervisedProcessSpec) -> RestartingProcessMonitor:
         spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds)
@@ -335,7 +338,8 @@ class Supervisor:
         if self._monitors:
             self._report("stopping")
             self._update_state(replace(self._state, phase="stopping"))
-        for stage in STOP_STAGES:
+        # A service stops before those that it calls, because it needs them to finish its work in flight.
+        for stage in (*self._system.callers_first(), *SERVER_STOP_STAGES):
             await asyncio.gather(
                 *(monitor.stop() for name, monitor in self._monitors.items() if service_name(name) in stage)
             )

@@ -1,4 +1,4 @@
-"""Wrapper that runs `uv pip` with pip's configuration: `python -m dockyard_cli.local.uv_pip install -r FILE`.
+"""Wrapper that runs `uv pip` with pip's configuration: `python -P uv_pip.py install -r FILE`.
 
 uv reads neither pip's configuration files nor its environment variables, so it would bypass a private index and
 distrust a private certificate authority that pip is set up for. This module passes those settings on. It runs before

@@ -16,7 +16,8 @@ import msgspec
 
 from dockyard.db.postgres import connect
 from dockyard.errors import UnavailableError
-from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from shop.service_names import MESSAGING_SERVICES
+from shop.service_names import SERVICE_NAMES
 from shop.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,

@@ -10,7 +10,7 @@ import asyncpg
 
 from dockyard.db.postgres import connect
 from dockyard.errors import UnavailableError
-from dockyard.topology import PARTICIPANTS
+from shop.service_names import PARTICIPANTS
 from shop.compare.consistency_windows import OrderHistory, RecordedStepOperation
 
 # Ample for several hundred thousand rows.

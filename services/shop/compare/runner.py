@@ -14,7 +14,7 @@ from pathlib import Path
 from dockyard.db.postgres import connect
 from dockyard.errors import NotFoundError
 from dockyard.runtime.clock import Clock, IdGenerator
-from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli import LocalPlatform
 from shop.audit.runner import audit_databases
 from shop.audit.transaction_index import GuaranteeViolation
 from shop.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms, quantile

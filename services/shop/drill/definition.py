@@ -7,7 +7,7 @@ from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
-from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli import PlatformOptions
 from shop.drill.environment import DrillEnvironment
 from shop.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
 

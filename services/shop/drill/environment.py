@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from itertools import count
 
 from dockyard.runtime.clock import Clock, IdGenerator
-from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli import LocalPlatform
 from shop.audit.runner import audit_databases
 from shop.drill.open_loop_load import ClientRetryProfile, OpenLoopLoadGenerator
 from shop.load.closed_loop import LoadResults, run_closed_loop

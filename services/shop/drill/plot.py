@@ -2,7 +2,10 @@
 
 from pathlib import Path
 
-from dockyard_cli.charts import BLUE, RED, create_figure, save_figure
+from shop.charts import BLUE
+from shop.charts import RED
+from shop.charts import create_figure
+from shop.charts import save_figure
 from shop.drill.report import DrillReport
 
 

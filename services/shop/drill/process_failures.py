@@ -9,9 +9,11 @@ from itertools import cycle, pairwise
 from statistics import median
 from urllib.parse import urlsplit
 
-from dockyard.topology import HOST, MESSAGING_SERVICES
-from dockyard_cli.client_tls import with_admin_scheme
-from dockyard_cli.local.health_metrics import ReplicaLeaseMetrics, fetch_health
+from dockyard_cli import HOST
+from shop.service_names import MESSAGING_SERVICES
+from dockyard_cli import with_admin_scheme
+from dockyard_cli import ReplicaLeaseMetrics
+from dockyard_cli import fetch_health
 from shop.drill.definition import DrillDefinition
 from shop.drill.environment import DrillEnvironment
 from shop.drill.failover_load_client import FailoverLoadClient, OrderTiming

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from dockyard.topology import SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
 from shop.drill.definition import DrillDefinition
 from shop.drill.environment import DrillEnvironment
 from shop.drill.open_loop_load import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms

@@ -146,7 +146,7 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, cl
             raise
         raise InvalidRequestError(
             "this platform rejects naive orders, because they lose money: "
-            "allow them with `dockyard up --allow-naive`, or stop it and start a new one with --home",
+            "allow them with `dockyard up --set order.allow_naive=true`, or stop it and start a new one with --home",
             code=NAIVE_NOT_ALLOWED,
         ) from error
     finally:

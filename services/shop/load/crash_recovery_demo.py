@@ -10,10 +10,11 @@ import msgspec
 from dockyard.errors import DockyardError
 from dockyard.grpc.client import create_channel
 from dockyard.runtime.clock import Clock, IdGenerator
-from dockyard_cli.client_tls import load_client_certificates
-from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.remote_deployment import PlatformEndpoints, http_addresses
-from dockyard_cli.retrying_http_client import open_client
+from dockyard_cli import load_client_certificates
+from dockyard_cli import LocalPlatform
+from dockyard_cli import PlatformEndpoints
+from dockyard_cli import http_addresses
+from dockyard_cli import open_client
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport, audit_databases
 from shop.load.closed_loop import LoadResults, check_coordination_allowed, place_over_http

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from rich.console import Group, RenderableType
 
-from dockyard_cli.tables import ResponsiveTable
+from dockyard_cli import ResponsiveTable
 from shop.load.benchmark import BenchmarkMetrics
 from shop.load.concurrency_sweep import ConcurrencySweepResult, SweepLevelResult, format_level
 from shop.load.database_usage import CommitAndStatementCounts

@@ -22,7 +22,7 @@ from opentelemetry.util.types import AttributeValue
 
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import names
-from dockyard.topology import SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.events.v1 import events_pb2

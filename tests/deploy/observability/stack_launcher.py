@@ -11,7 +11,7 @@ from typing import Any
 
 import httpx
 
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
 from tests.deploy.external_tools import listening_probe, run_process
 

@@ -16,7 +16,8 @@ from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import STREAM_PREFIX
 from dockyard.messaging.stream_partitioning import published_streams, stream_for
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import MESSAGING_SERVICES, SERVICE_NAMES
+from shop.service_names import MESSAGING_SERVICES
+from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from shop.audit.rules import GuaranteeViolation

@@ -13,7 +13,7 @@ import pytest
 
 from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.executor import saga_failpoints
-from dockyard.topology import MESSAGING_SERVICES
+from shop.service_names import MESSAGING_SERVICES
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE
 from order.saga import CHECKOUT_SAGAS
 from tests.conftest import KILLED

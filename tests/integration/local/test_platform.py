@@ -17,7 +17,7 @@ import pytest
 from dockyard.errors import NotFoundError
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
-from dockyard.topology import SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
 from dockyard_cli.commands.platform import restart
 from dockyard_cli.local import state
 from dockyard_cli.local.errors import HostEnvironmentError

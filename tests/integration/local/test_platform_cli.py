@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
+from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
-from dockyard_cli.local.service_config import services_at_offset
 from tests import forked_module_runner
 from tests.conftest import private_port_offset
 
@@ -155,7 +155,7 @@ def test_ctrl_c_during_startup_leaves_no_process_behind(home: Path) -> None:
 
 def test_error_names_the_busy_port(home: Path) -> None:
     offset = private_port_offset()
-    port = services_at_offset(offset)["payment"].http_port
+    port = SHOP.services_at(offset)["payment"].http_port
     with socket.create_server(("127.0.0.1", port)):
         result = run_cli("up", "-d", "--home", str(home), "--port-offset", str(offset))
     assert error_message(result, 3) == (

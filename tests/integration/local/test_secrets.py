@@ -14,7 +14,7 @@ import pytest
 
 from dockyard.db.schema import migrate
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import SERVICES
+from tests.shop_system import SERVICES, SHOP, migrations_of
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.local.database_provisioning import can_connect, provision_databases
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -42,7 +42,7 @@ def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Pa
     """Provide generated deployment secrets in a directory, for uniquely named databases on the test PostgreSQL."""
     directory = tmp_path / "secrets"
     address = urlsplit(administrator.url).netloc.rpartition("@")[2]
-    SecretsDirectory(directory).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
+    SecretsDirectory(directory, SHOP).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
     rewrite(directory / "postgres" / "admin_url", administrator.url)
     for path in (*directory.glob("*/database_url"), directory / "tools" / "target.json"):
         rewrite(path, path.read_text().replace("dockyard_", NAME_PREFIX))
@@ -62,7 +62,7 @@ def rewrite(path: Path, text: str) -> None:
 
 
 def test_secrets_are_generated_once_in_a_private_directory(tmp_path: Path) -> None:
-    secrets, servers = SecretsDirectory(tmp_path / "secrets"), SERVERS
+    secrets, servers = SecretsDirectory(tmp_path / "secrets", SHOP), SERVERS
     created = secrets.generate(servers)
     before = {path: path.read_text() for path in created}
     assert stat.S_IMODE((tmp_path / "secrets").stat().st_mode) == 0o700
@@ -73,7 +73,7 @@ def test_secrets_are_generated_once_in_a_private_directory(tmp_path: Path) -> No
 
 def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
     for name in ("staging", "production"):
-        SecretsDirectory(tmp_path / name).generate(SERVERS)
+        SecretsDirectory(tmp_path / name, SHOP).generate(SERVERS)
         assert len({path.read_text() for path in tmp_path.glob(f"{name}/*/redis_namespace")}) == 1
     assert len({path.read_text() for path in tmp_path.glob("*/*/redis_namespace")}) == 2
 
@@ -81,7 +81,7 @@ def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
 def test_world_readable_directory_is_restricted(tmp_path: Path) -> None:
     (tmp_path / "secrets" / "tools").mkdir(parents=True)
     (tmp_path / "secrets").chmod(0o755)
-    SecretsDirectory(tmp_path / "secrets").generate(SERVERS)
+    SecretsDirectory(tmp_path / "secrets", SHOP).generate(SERVERS)
     assert stat.S_IMODE((tmp_path / "secrets").stat().st_mode) == 0o700
 
 
@@ -89,7 +89,7 @@ def test_directory_with_unrelated_files_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").touch()
     tmp_path.chmod(0o755)
     with pytest.raises(HostEnvironmentError, match=r"also contains notes\.txt"):
-        SecretsDirectory(tmp_path).generate(SERVERS)
+        SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
     assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o755
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
@@ -109,7 +109,7 @@ def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
 
     def make(_: int) -> list[Path]:
         barrier.wait()
-        return SecretsDirectory(tmp_path).generate(SERVERS)
+        return SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
 
     with ThreadPoolExecutor(8) as pool:
         created = [path for paths in pool.map(make, range(8)) for path in paths]
@@ -123,7 +123,7 @@ def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["redis/redis.conf", "order/database_url", "payment/card_private_keys"])
 @pytest.mark.parametrize("content", [b"", b"\xff"])
 def test_empty_or_binary_secret_file_is_reported(tmp_path: Path, name: str, content: bytes) -> None:
-    secrets, servers = SecretsDirectory(tmp_path), SERVERS
+    secrets, servers = SecretsDirectory(tmp_path, SHOP), SERVERS
     secrets.generate(servers)
     (tmp_path / name).chmod(0o600)
     (tmp_path / name).write_bytes(content)
@@ -167,7 +167,7 @@ def test_invalid_target_fails_without_a_traceback(
 
 
 def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
-    secrets, servers = SecretsDirectory(tmp_path), SERVERS
+    secrets, servers = SecretsDirectory(tmp_path, SHOP), SERVERS
     secrets.generate(servers)
     (tmp_path / "order" / "card_public_key").unlink()
     with pytest.raises(HostEnvironmentError, match="other key of the pair is missing"):
@@ -181,7 +181,7 @@ def test_databases_accept_passwords_with_special_characters(directory: Path) -> 
     rewrite(url, parts._replace(netloc=f"{parts.username}:{quote(PASSWORD, safe='')}@{address}").geturl())
 
     async def create() -> None:
-        urls = await SecretsDirectory(directory).create_databases()
+        urls = await SecretsDirectory(directory, SHOP).create_databases()
         assert all([await can_connect(url) for url in urls.values()])
         connection = await asyncpg.connect((directory / "postgres" / "admin_url").read_text())
         collations = await connection.fetch(
@@ -195,9 +195,9 @@ def test_databases_accept_passwords_with_special_characters(directory: Path) -> 
 
 
 def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
-    asyncio.run(SecretsDirectory(directory).create_databases())
+    asyncio.run(SecretsDirectory(directory, SHOP).create_databases())
     for service in SERVICES:
-        asyncio.run(migrate((directory / service.name / "database_url").read_text(), service.migrations))
+        asyncio.run(migrate((directory / service.name / "database_url").read_text(), migrations_of(service.name)))
     report = asyncio.run(audit_databases(target_database_urls(directory), SystemClock(), 0, print))
     assert (report.settled, report.violations) == (True, ())
     for name, url in target_database_urls(directory).items():
@@ -210,7 +210,7 @@ def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
             with pytest.raises(asyncpg.InsufficientPrivilegeError):
                 asyncio.run(fetch_rows(url, change))
     # Every start of a deployment runs this again, so it must be idempotent.
-    asyncio.run(SecretsDirectory(directory).create_databases())
+    asyncio.run(SecretsDirectory(directory, SHOP).create_databases())
 
 
 async def fetch_rows(url: str, query: str) -> list[tuple[object, ...]]:
@@ -239,7 +239,7 @@ def test_invalid_or_mismatched_role_name_is_rejected(directory: Path, role: str,
     url = directory / "order" / "database_url"
     rewrite(url, url.read_text().replace(f"//{NAME_PREFIX}order:", f"//{quote(role)}:"))
     with pytest.raises(HostEnvironmentError, match=expected):
-        asyncio.run(SecretsDirectory(directory).create_databases())
+        asyncio.run(SecretsDirectory(directory, SHOP).create_databases())
 
 
 def test_error_names_the_unknown_redis_url_option() -> None:

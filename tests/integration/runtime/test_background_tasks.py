@@ -20,7 +20,7 @@ from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, as
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.service.serve import ServiceComponents
-from dockyard.topology import SERVICES
+from tests.shop_system import SERVICES
 from inventory import main as inventory
 from inventory.config import InventorySettings
 from order import main as order

@@ -16,7 +16,7 @@ from dockyard.db.database import Database
 from dockyard.db.schema import check_schema, migrate
 from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.local.os_user import server_user
 from psp.main import MIGRATIONS
 from tests.postgres_servers import private_postgres

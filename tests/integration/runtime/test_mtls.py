@@ -12,11 +12,12 @@ import httpx
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from tests.shop_system import SHOP, migrations_of
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.grpc.client import call_unary, create_channel
 from dockyard.runtime.certificates import CertificateStore
 from dockyard.runtime.clock import SystemClock
-from dockyard.topology import HOST
+from dockyard_cli import HOST
 from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.dev_ca import create_ca, issue_certificate
 from dockyard_cli.local.polling import wait_until
@@ -47,7 +48,7 @@ class MtlsServiceProcess:
     """Test harness that runs a minimal mTLS service in a subprocess, with generated server and client certificates."""
 
     def __init__(self, directory: Path) -> None:
-        self.secrets, self.client = SecretsDirectory(directory), directory / "tools/tls"
+        self.secrets, self.client = SecretsDirectory(directory, SHOP), directory / "tools/tls"
         self.authority = directory / "tools/authority.pem"
         self.secrets.issue_certificates()
         self.ports = {name: free_port() for name in PORTS}
@@ -114,7 +115,7 @@ async def is_served(port: int, credentials: grpc.ChannelCredentials) -> bool:
 
 async def test_mtls_requires_a_trusted_client_certificate(service: MtlsServiceProcess, tmp_path: Path) -> None:
     trusted, other_directory = CertificateStore(service.client), tmp_path / "elsewhere"
-    SecretsDirectory(other_directory).issue_certificates()
+    SecretsDirectory(other_directory, SHOP).issue_certificates()
     untrusted = CertificateStore(other_directory / "tools/tls")
     assert [service.can_fetch_metrics(candidate) for candidate in (trusted, None, untrusted)] == [True, False, False]
     anonymous = grpc.ssl_channel_credentials(trusted.current().ca_bundle)
@@ -144,7 +145,7 @@ async def test_rotated_certificates_are_reloaded_by_server_and_client(service: M
 
 
 def test_invalid_new_certificate_keeps_the_previous_one_in_use(tmp_path: Path) -> None:
-    SecretsDirectory(tmp_path).issue_certificates()
+    SecretsDirectory(tmp_path, SHOP).issue_certificates()
     certificates = CertificateStore(tmp_path / "order/tls")
     before = certificates.current()
     key = tmp_path / "order/tls/tls.key"
@@ -181,7 +182,7 @@ def replace_file(path: Path, text: str) -> None:
 def test_invalid_certificate_files_fail_startup_with_a_clear_message(
     tmp_path: Path, name: str, text: str | None, message: str
 ) -> None:
-    SecretsDirectory(tmp_path).issue_certificates()
+    SecretsDirectory(tmp_path, SHOP).issue_certificates()
     directory = tmp_path / "order/tls"
     (directory / name).unlink()
     if text is not None:

@@ -11,14 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dockyard_cli.cli import HELP_SECTIONS, create_app, has_json_flag
-from dockyard_cli.options_and_output import (
-    escape_unprintable,
-    escape_unprintable_json,
-    exit_codes_help,
-    format_money,
-    print_result,
-    print_stderr,
-)
+from dockyard_cli.options_and_output import escape_unprintable
+from dockyard_cli.options_and_output import escape_unprintable_json
+from dockyard_cli.options_and_output import exit_codes_help
+from shop.cli.options import format_money
+from dockyard_cli.options_and_output import print_result
+from dockyard_cli.options_and_output import print_stderr
 
 
 @pytest.mark.parametrize(

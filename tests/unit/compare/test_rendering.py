@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 from rich.console import Console
 
-from dockyard_cli.options_and_output import load_plotter
+from shop.cli.options import load_plotter
 from shop.compare import schema
 from shop.compare.plan import COORDINATION_MODES
 from shop.compare.result import ComparisonResult

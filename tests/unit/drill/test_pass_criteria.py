@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard_cli.commands.drill import SUMMARIES
-from dockyard_cli.options_and_output import load_plotter
+from shop.cli.drill import SUMMARIES
+from shop.cli.options import load_plotter
 from dockyard_cli.run_without_safeguards import safeguards_without
 from shop.drill.definition import VIOLATIONS_METRIC
 from shop.drill.registry import DRILLS

@@ -7,8 +7,10 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from dockyard_cli.cli import create_app
-from dockyard_cli.commands import audit, demo
-from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
+from dockyard_cli.commands import audit
+from shop.cli import demo
+from dockyard_cli.local.options import PlatformOptions
+from shop.cli.options import with_naive_allowed
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport
 from shop.load.closed_loop import FinishedOrderResult, LoadResults

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from dockyard.errors import InvalidRequestError
 from dockyard_cli.cli import create_app
-from dockyard_cli.options_and_output import load_plotter
+from shop.cli.options import load_plotter
 from shop.load.benchmark import BenchmarkMetrics
 from shop.load.concurrency_sweep import LOAD_LEVELS, ConcurrencySweepResult, recursive_median, summarise_level
 from shop.load.database_usage import CommitAndStatementCounts

@@ -1,11 +1,15 @@
 """The `dockyard seed` command, which loads sample products and carriers."""
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli.api_client import find_platform
-from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
+from dockyard_cli import find_platform
+from dockyard_cli import HomeOption
+from dockyard_cli import JsonOption
+from dockyard_cli import exit_codes_help
+from dockyard_cli import print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -46,7 +50,7 @@ def seed(
     from rich.console import Group
 
     from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.tables import PlainTextLine
+    from dockyard_cli import PlainTextLine
     from shop import sample_data
 
     urls = find_platform(home).urls
@@ -57,6 +61,13 @@ def seed(
     print_result({"created": created}, as_json, lambda: Group(PlainTextLine(summary), hints))
 
 
+async def load_sample_data(urls: Mapping[str, str]) -> None:
+    from dockyard.runtime.clock import SystemClock
+    from shop import sample_data
+
+    await sample_data.seed(urls, SystemClock(), SEED_TIMEOUT_SECONDS)
+
+
 def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
     """Render a list of example commands to try after the sample data is loaded.
 
@@ -64,7 +75,7 @@ def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "Renderab
     """
     from rich.console import Group
 
-    from dockyard_cli.tables import PlainTextLine
+    from dockyard_cli import PlainTextLine
 
     commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
     steps = (*commands, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))

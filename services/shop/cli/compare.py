@@ -5,14 +5,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli.options_and_output import (
-    EXIT_FAILED,
-    JsonOption,
-    PlotOption,
-    load_plotter,
-    print_result,
-    print_stderr,
-)
+from dockyard_cli import EXIT_FAILED
+from dockyard_cli import JsonOption
+from shop.cli.options import PlotOption
+from shop.cli.options import load_plotter
+from dockyard_cli import print_result
+from dockyard_cli import print_stderr
 
 if TYPE_CHECKING:
     from shop.compare.plan import ComparisonPlan
@@ -62,9 +60,10 @@ def _run_comparison(plan: "ComparisonPlan", keep: bool) -> "ComparisonResult":
     import uvloop
 
     from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.local.options import PlatformOptions, with_naive_allowed
-    from dockyard_cli.local.temp_platform import temporary_platform
+    from dockyard_cli import PlatformOptions
+    from shop.cli.options import with_naive_allowed
+    from dockyard_cli import temporary_platform
     from shop.compare.runner import ComparisonRunner
 
-    with temporary_platform("compare", with_naive_allowed(PlatformOptions()), print_stderr, keep=keep) as platform:
+    with temporary_platform(with_naive_allowed(PlatformOptions()), print_stderr, keep=keep) as platform:
         return uvloop.run(ComparisonRunner(plan, platform, SystemClock(), print_stderr).run())

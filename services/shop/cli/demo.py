@@ -1,20 +1,22 @@
 """The `dockyard demo` command, which runs the crash recovery demo and prints its summary."""
 
-import os
 import sys
 from collections import Counter
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli.api_client import ensure_platform
-from dockyard_cli.options_and_output import EXIT_FAILED, HomeOption, JsonOption, print_result
+from dockyard_cli import ensure_platform
+from dockyard_cli import EXIT_FAILED
+from dockyard_cli import HomeOption
+from dockyard_cli import JsonOption
+from dockyard_cli import print_result
 from shop.load.order_generator import CoordinationMode
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard_cli.remote_deployment import PlatformEndpoints
+    from dockyard_cli import PlatformEndpoints
     from shop.load.crash_recovery_demo import DemoResult
 
 ORDERS_MAX = 100_000
@@ -43,12 +45,13 @@ def demo(
 
     Exits with code 1 if an order is lost, parked or has an unexpected outcome, or if the audit finds a violation. This
     is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
-    was started without `--allow-naive`.
+    was started without `--set order.allow_naive=true`.
     """
     from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.local.options import options_from_environ, with_naive_allowed
+    from dockyard_cli import PlatformOptions
+    from shop.cli.options import with_naive_allowed
 
-    options = options_from_environ(os.environ)
+    options = PlatformOptions.from_environ()
     if coordination is CoordinationMode.NAIVE:
         options = with_naive_allowed(options)
     with ensure_platform(home, options, keep=keep) as platform:
@@ -64,7 +67,7 @@ def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clo
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-    from dockyard_cli.tables import PlainTextLine
+    from dockyard_cli import PlainTextLine
     from shop.load.crash_recovery_demo import DemoRunner
 
     console = Console(stderr=True)
@@ -111,7 +114,8 @@ def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
 def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli.tables import PlainTextLine, ResponsiveTable
+    from dockyard_cli import PlainTextLine
+    from dockyard_cli import ResponsiveTable
 
     outcomes = ResponsiveTable("outcome", "orders", title="Order outcomes")
     for outcome, count in summary["outcomes"].items():
@@ -156,7 +160,7 @@ def _truncate(lines: list[str]) -> list[str]:
 
 def _violations_table(result: "DemoResult") -> "RenderableType":
     """Build a table with the number of violations of each audit rule, and one example of each."""
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     kinds = Counter((violation.guarantee, violation.rule, violation.coordination) for violation in result.violations)
     examples = {

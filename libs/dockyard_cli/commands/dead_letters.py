@@ -7,8 +7,7 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard.topology import MESSAGING_SERVICES
-from dockyard_cli.api_client import find_platform, request_json
+from dockyard_cli.api_client import find_platform, query_services, request_json
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -31,13 +30,13 @@ OperatorOption = Annotated[
 ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
 
 
-def create_app() -> typer.Typer:
+def register(app: typer.Typer) -> None:
     group = typer.Typer(help="List, retry and skip messages that failed.", no_args_is_help=True)
     group.command(name="list", epilog=exit_codes_help("a service is not responding"))(list_messages)
     group.command()(retry)
     group.command()(skip)
     group.command()(actions)
-    return group
+    app.add_typer(group, name="dead-letters")
 
 
 def list_messages(
@@ -47,18 +46,10 @@ def list_messages(
     as_json: JsonOption = False,
 ) -> None:
     """List all services' failed (dead-lettered) and deferred messages."""
-    from dockyard.errors import UnavailableError
-
     query = {"state": state, "page_size": str(limit)}
-    urls = find_platform(home).admin_urls
-    messages, unreachable = [], []
-    for service in MESSAGING_SERVICES:
-        try:
-            page = request_json(urls[service], "GET", "/v1/messages", params=query)
-        except UnavailableError:
-            unreachable.append(service)
-        else:
-            messages += [{"service": service, **message} for message in page["messages"]]
+    pages, failures = query_services(find_platform(home).admin_urls, "/v1/messages", query)
+    messages = [{"service": service, **message} for service, page in pages.items() for message in page["messages"]]
+    unreachable = [*failures]
     print_result(
         {"messages": messages, "unreachable": unreachable}, as_json, lambda: _render_messages(messages, unreachable)
     )
@@ -122,9 +113,10 @@ def _apply_action(
 def _admin_url(home: Path, service: str) -> str:
     from dockyard.errors import InvalidRequestError
 
-    if service not in MESSAGING_SERVICES:
-        raise InvalidRequestError(f"{service} does not consume messages: choose one of {', '.join(MESSAGING_SERVICES)}")
-    return find_platform(home).admin_urls[service]
+    platform = find_platform(home)
+    if service not in platform.addresses:
+        raise InvalidRequestError(f"unknown service {service}: choose one of {', '.join(platform.addresses)}")
+    return platform.admin_urls[service]
 
 
 def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> "RenderableType":

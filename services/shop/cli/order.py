@@ -7,36 +7,34 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli.api_client import (
-    REQUEST_TIMEOUT_SECONDS,
-    AfterOption,
-    IdempotencyKeyOption,
-    LimitOption,
-    OrderUrlOption,
-    find_platform,
-    idempotency_header,
-    order_url,
-    request_json,
-)
-from dockyard_cli.options_and_output import (
-    EXIT_FAILED,
-    EXIT_PENDING,
-    HomeOption,
-    JsonOption,
-    exit_codes_help,
-    format_money,
-    format_timestamp,
-    print_result,
-)
+from dockyard_cli import REQUEST_TIMEOUT_SECONDS
+from dockyard_cli import AfterOption
+from dockyard_cli import IdempotencyKeyOption
+from dockyard_cli import LimitOption
+from dockyard_cli import find_platform
+from dockyard_cli import idempotency_header
+from dockyard_cli import request_json
+from dockyard_cli import EXIT_FAILED
+from dockyard_cli import EXIT_PENDING
+from dockyard_cli import HomeOption
+from dockyard_cli import JsonOption
+from dockyard_cli import exit_codes_help
+from shop.cli.options import format_money
+from dockyard_cli import format_timestamp
+from dockyard_cli import print_result
+from shop.load.order_generator import CoordinationMode
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
 WAIT_SECONDS_MAX = 60
 DISPLAY_LINES_MAX = 3
 
+OrderUrlOption = Annotated[
+    str, typer.Option("--url", envvar="DOCKYARD_URL", help="URL of the order service. Overrides --home.")
+]
 IdArgument = Annotated[str, typer.Argument(help="Order id.")]
 WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Maximum seconds to wait for the result.")]
 
@@ -59,8 +57,8 @@ def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     card: Annotated[str, typer.Option(help="Card token, such as tok_ok, tok_declined or tok_slow.")] = "tok_ok",
     zone: Annotated[str, typer.Option(help="Destination country, as two capital letters.")] = "DE",
     coordination: Annotated[
-        str, typer.Option(help="Coordination mode: orchestrated, choreographed, tcc, twophase or naive.")
-    ] = "orchestrated",
+        CoordinationMode, typer.Option(help="Coordination mode.")
+    ] = CoordinationMode.ORCHESTRATED,
     key: IdempotencyKeyOption = "",
     wait: WaitOption = 10,
     url: OrderUrlOption = "",
@@ -75,7 +73,7 @@ def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
         "ship_to": address,
         "coordination": coordination,
     }
-    order = _post_and_wait(url or order_url(home), "/v1/orders", key, wait, body)
+    order = _post_and_wait(url or find_platform(home).urls["order"], "/v1/orders", key, wait, body)
     print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] == "pending":
         sys.exit(EXIT_PENDING)
@@ -88,7 +86,7 @@ def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json:
     import asyncio
 
     from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.retrying_http_client import open_client
+    from dockyard_cli import open_client
     from shop.order_dispatch import ship_order
 
     urls = find_platform(home).urls
@@ -115,7 +113,7 @@ def cancel(
     """Cancel an order that has not shipped, and wait for the result."""
     from dockyard.errors import RejectedError
 
-    base_url = url or order_url(home)
+    base_url = url or find_platform(home).urls["order"]
     order = _post_and_wait(base_url, f"{_order_path(order_id)}/cancel", key, wait, {"reason": reason})
     if order["status"] != "cancelled":
         last = request_json(base_url, "GET", f"{_order_path(order_id)}/history")["events"][-1]
@@ -136,7 +134,7 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
     """
     from dockyard.runtime.clock import SystemClock
 
-    base_url = url or order_url(home)
+    base_url = url or find_platform(home).urls["order"]
     order = request_json(base_url, "GET", _order_path(order_id))
     timeline = request_json(base_url, "GET", f"{_order_path(order_id)}/timeline")
     print_result(
@@ -149,7 +147,7 @@ def history(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as
 
     Shows the version, time, type and data of each event in the order service's event store, such as OrderPlaced.
     """
-    response = request_json(url or order_url(home), "GET", f"{_order_path(order_id)}/history")
+    response = request_json(url or find_platform(home).urls["order"], "GET", f"{_order_path(order_id)}/history")
     print_result(response, as_json, lambda: _events_table(response["events"]))
 
 
@@ -165,10 +163,10 @@ def list_orders(
 
     Shows each order's status, customer, lines and total.
     """
-    from dockyard_cli.tables import render_page
+    from dockyard_cli import render_page
 
     query = {"customer": customer, "page_size": str(limit), "page_token": after}
-    page = request_json(url or order_url(home), "GET", "/v1/orders", params=query)
+    page = request_json(url or find_platform(home).urls["order"], "GET", "/v1/orders", params=query)
     print_result(page, as_json, lambda: render_page(_order_table(page["orders"]), page))
 
 
@@ -191,7 +189,7 @@ def _parse_line(text: str) -> dict[str, Any]:
 
 
 def _order_table(orders: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     table = ResponsiveTable("order", "status", "customer", "lines", "total", "placed")
     for order in orders:
@@ -208,7 +206,7 @@ def _order_table(orders: list[dict[str, Any]]) -> "ResponsiveTable":
 
 
 def _events_table(events: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     table = ResponsiveTable("version", "recorded", "event", "data")
     for event in events:
@@ -227,7 +225,7 @@ def _format_value(value: Any) -> str:
 def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli.tables import PlainTextLine
+    from dockyard_cli import PlainTextLine
 
     parts: list[RenderableType] = [_order_table([order]), "", _timeline_table(timeline)]
     if timeline["holds"]:
@@ -242,7 +240,7 @@ def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime
 
 def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
     """Build the table of an order's timeline, with times in milliseconds since the first entry."""
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     entries = timeline["entries"]
     start = entries[0]["at"]
@@ -259,7 +257,7 @@ def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
 
 
 def _holds_table(timeline: dict[str, Any], now: datetime) -> "RenderableType":
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     start = timeline["entries"][0]["at"]
     table = ResponsiveTable("from ms", "service", "resource", "duration", title="resources held", right=("from ms",))

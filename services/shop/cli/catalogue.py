@@ -5,19 +5,21 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli.api_client import (
-    AfterOption,
-    ApiResponseError,
-    IdempotencyKeyOption,
-    LimitOption,
-    find_platform,
-    idempotency_header,
-    request_json,
-)
-from dockyard_cli.options_and_output import HomeOption, JsonOption, format_money, print_result, print_stderr
+from dockyard_cli import AfterOption
+from dockyard_cli import ApiResponseError
+from dockyard_cli import IdempotencyKeyOption
+from dockyard_cli import LimitOption
+from dockyard_cli import find_platform
+from dockyard_cli import idempotency_header
+from dockyard_cli import request_json
+from dockyard_cli import HomeOption
+from dockyard_cli import JsonOption
+from shop.cli.options import format_money
+from dockyard_cli import print_result
+from dockyard_cli import print_stderr
 
 if TYPE_CHECKING:
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
 
 def register(app: typer.Typer) -> None:
@@ -85,7 +87,7 @@ def list_products(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
     """List products with their price and stock, sorted by SKU."""
-    from dockyard_cli.tables import render_page
+    from dockyard_cli import render_page
 
     query = {"page_size": str(limit), "page_token": after}
     page = request_json(find_platform(home).urls["inventory"], "GET", "/v1/products", params=query)
@@ -112,7 +114,7 @@ def list_carriers(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
     """List shipping carriers with their daily capacity per country."""
-    from dockyard_cli.tables import render_page
+    from dockyard_cli import render_page
 
     query = {"page_size": str(limit), "page_token": after}
     page = request_json(find_platform(home).urls["shipping"], "GET", "/v1/carriers", params=query)
@@ -127,7 +129,7 @@ def _parse_zone(text: str) -> dict[str, Any]:
 
 
 def _products_table(products: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     numeric_columns = ("price", "on hand", "reserved", "sold")
     table = ResponsiveTable("sku", "name", *numeric_columns, right=numeric_columns)
@@ -138,7 +140,7 @@ def _products_table(products: list[dict[str, Any]]) -> "ResponsiveTable":
 
 
 def _carriers_table(carriers: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
+    from dockyard_cli import ResponsiveTable
 
     table = ResponsiveTable("carrier", "name", "parcels per day")
     for carrier in carriers:

@@ -1,6 +1,5 @@
 """The `dockyard bench` command, which measures order throughput, latency and resource usage."""
 
-import os
 import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
@@ -10,20 +9,18 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.api_client import ensure_platform
-from dockyard_cli.options_and_output import (
-    EXIT_FAILED,
-    HomeOption,
-    JsonOption,
-    load_plotter,
-    print_result,
-    print_stderr,
-)
+from dockyard_cli import ensure_platform
+from dockyard_cli import EXIT_FAILED
+from dockyard_cli import HomeOption
+from dockyard_cli import JsonOption
+from shop.cli.options import load_plotter
+from dockyard_cli import print_result
+from dockyard_cli import print_stderr
 from shop.load.order_generator import CoordinationMode, OrderSize
 
 if TYPE_CHECKING:
     from dockyard.runtime.clock import Clock
-    from dockyard_cli.remote_deployment import PlatformEndpoints
+    from dockyard_cli import PlatformEndpoints
     from shop.load.benchmark import BenchmarkTarget
     from shop.load.concurrency_sweep import ConcurrencySweepResult
     from shop.load.single_benchmark import BenchmarkResult
@@ -76,7 +73,7 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     database usage are measured only for a local instance.
 
     Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
-    with code 2 if the platform was started without `--allow-naive`.
+    with code 2 if the platform was started without `--set order.allow_naive=true`.
     """
     from shop.load.concurrency_sweep import ConcurrencySweepPlan, run_sweep
     from shop.load.result_tables import render_result
@@ -117,9 +114,10 @@ def _reject_unused_options(context: typer.Context, *, sweep: bool) -> None:
 
 @contextmanager
 def _open_target(home: Path, coordination: CoordinationMode) -> "Iterator[BenchmarkTarget]":
-    from dockyard_cli.local.options import options_from_environ, with_naive_allowed
+    from dockyard_cli import PlatformOptions
+    from shop.cli.options import with_naive_allowed
 
-    options = options_from_environ(os.environ)
+    options = PlatformOptions.from_environ()
     if coordination is CoordinationMode.NAIVE:
         options = with_naive_allowed(options)
     with ensure_platform(home, options) as platform:
@@ -140,10 +138,11 @@ def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
     Only processes that `dockyard up` started are included in CPU measurements.
     """
     from dockyard.errors import NotFoundError
-    from dockyard.topology import HOST
-    from dockyard_cli.client_tls import with_admin_scheme
-    from dockyard_cli.local.platform import LocalPlatform
-    from dockyard_cli.remote_deployment import audit_database_urls, http_addresses
+    from dockyard_cli import HOST
+    from dockyard_cli import with_admin_scheme
+    from dockyard_cli import LocalPlatform
+    from dockyard_cli import audit_database_urls
+    from dockyard_cli import http_addresses
     from shop.load.benchmark import BenchmarkTarget
 
     addresses = http_addresses(platform)

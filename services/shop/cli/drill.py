@@ -6,15 +6,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli.options_and_output import (
-    EXIT_FAILED,
-    JsonOption,
-    PlotOption,
-    exit_codes_help,
-    load_plotter,
-    print_result,
-    print_stderr,
-)
+from dockyard_cli import EXIT_FAILED
+from dockyard_cli import JsonOption
+from shop.cli.options import PlotOption
+from dockyard_cli import exit_codes_help
+from shop.cli.options import load_plotter
+from dockyard_cli import print_result
+from dockyard_cli import print_stderr
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -80,7 +78,7 @@ def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "Drill
     import uvloop
 
     from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.local.temp_platform import temporary_platform
+    from dockyard_cli import temporary_platform
     from shop.drill.environment import DrillEnvironment
     from shop.drill.open_loop_load import raise_open_file_limit
 
@@ -88,7 +86,7 @@ def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "Drill
     raise_open_file_limit()
     # A full garbage collection of all imported objects takes up to 100 ms, which would count as platform latency.
     gc.freeze()
-    with temporary_platform("drill", drill.build_options(protected=protected), print_stderr) as platform:
+    with temporary_platform(drill.build_options(protected=protected), print_stderr) as platform:
         return uvloop.run(
             drill.run(DrillEnvironment(platform, SystemClock(), print_stderr), seconds, protected=protected)
         )
@@ -97,7 +95,8 @@ def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "Drill
 def _render(report: "DrillReport") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli.tables import PlainTextLine, ResponsiveTable
+    from dockyard_cli import PlainTextLine
+    from dockyard_cli import ResponsiveTable
     from shop.drill.report import format_metric
 
     tables = []

@@ -1,0 +1,380 @@
+"""The description of a system's services, and the parser of the file `dockyard.toml` that contains it."""
+
+import json
+import os
+import re
+import sys
+import tomllib
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from importlib import import_module
+from itertools import count
+from pathlib import Path
+from types import ModuleType
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import msgspec
+
+from dockyard.errors import InvalidRequestError
+from dockyard_cli.plugins import Plugin
+
+if TYPE_CHECKING:
+    from dockyard.audit import Invariant
+
+T = TypeVar("T")
+
+HOST = "127.0.0.1"
+FILE_NAME = "dockyard.toml"
+# Names the file directly, so that commands work from any directory.
+FILE_ENV = "DOCKYARD_SYSTEM"
+FIRST_DEFAULT_PORT = 8201
+ADMIN_PORT_DISTANCE = 20
+GRPC_PORT_DISTANCE = 1000
+# A name becomes part of environment variables and of PostgreSQL identifiers, which are limited to 63 characters.
+NAME_PATTERN = re.compile(r"[a-z][a-z0-9_]{0,27}")
+# Log files and directories of secrets have these names.
+RESERVED_NAMES = ("postgres", "prometheus", "redis", "supervisor", "tools", "traces")
+
+
+class SystemFileError(InvalidRequestError):
+    """An error raised when `dockyard.toml` is missing or invalid. The CLI prints it and exits with code 2."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceSpec:
+    """The name, ports and dependencies of one service.
+
+    Attributes:
+        name: The service's name.
+        package: The package whose module `main` declares the service.
+        http_port: The port of the public REST API.
+        admin_http_port: The port of the admin REST API and the metrics.
+        grpc_port: The port of the gRPC API, or 0 if there is none.
+        admin_grpc_port: The port of the admin gRPC API, or 0 if there is none.
+        uses_redis: True if the service needs Redis.
+        peers: The services that it calls over gRPC.
+        http_peers: The services that it calls over HTTP.
+        external_peers: The addresses of its peers outside the system, by name.
+        environ: Default values of environment variables, including those of settings.
+    """
+
+    name: str
+    package: str
+    http_port: int
+    admin_http_port: int
+    grpc_port: int = 0
+    admin_grpc_port: int = 0
+    uses_redis: bool = True
+    peers: tuple[str, ...] = ()
+    http_peers: tuple[str, ...] = ()
+    external_peers: Mapping[str, str] = field(default_factory=dict)
+    environ: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def env_prefix(self) -> str:
+        """The prefix of the service's environment variables, such as `DOCKYARD_HOTELS_`."""
+        return f"DOCKYARD_{self.name.upper()}_"
+
+    @property
+    def url(self) -> str:
+        """The base URL of the service's public REST API on this machine."""
+        return f"http://{HOST}:{self.http_port}"
+
+    @property
+    def grpc_address(self) -> str:
+        """The `host:port` of the service's gRPC API on this machine."""
+        return f"{HOST}:{self.grpc_port}"
+
+    @property
+    def admin_url(self) -> str:
+        """The base URL of the service's admin REST API on this machine."""
+        return f"http://{HOST}:{self.admin_http_port}"
+
+    @property
+    def public_ports(self) -> Mapping[int, str]:
+        """The service's enabled public ports, each mapped to a label such as "hotels HTTP"."""
+        return self._label_ports({self.http_port: "HTTP", self.grpc_port: "gRPC"})
+
+    @property
+    def admin_ports(self) -> Mapping[int, str]:
+        """The service's enabled admin ports, each mapped to a label such as "hotels admin HTTP"."""
+        return self._label_ports({self.admin_http_port: "admin HTTP", self.admin_grpc_port: "admin gRPC"})
+
+    @property
+    def ports(self) -> Mapping[int, str]:
+        """All enabled ports of the service, public and admin, each mapped to a label."""
+        return {**self.public_ports, **self.admin_ports}
+
+    def _label_ports(self, ports: Mapping[int, str]) -> Mapping[int, str]:
+        return {port: f"{self.name} {purpose}" for port, purpose in ports.items() if port}
+
+    def to_environ(self, settings: Mapping[str, object]) -> dict[str, str]:
+        """Convert settings of this service to environment variables. A value that is not a string becomes JSON."""
+        return {
+            self.env_prefix + name.upper(): value if isinstance(value, str) else json.dumps(value, default=str)
+            for name, value in settings.items()
+        }
+
+    def with_port_offset(self, offset: int) -> "ServiceSpec":
+        """Return a copy with `offset` added to every enabled port."""
+        return replace(
+            self,
+            http_port=self.http_port + offset,
+            admin_http_port=self.admin_http_port + offset,
+            grpc_port=self.grpc_port and self.grpc_port + offset,
+            admin_grpc_port=self.admin_grpc_port and self.admin_grpc_port + offset,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class System:
+    """A set of services that work together, as `dockyard.toml` describes it.
+
+    The file has one table `[services.NAME]` per service. All keys are optional:
+
+    - `peers`: The services that this one calls over gRPC, such as a coordinator's participants. Both sides get each
+      other's address in `settings.peers`, because a participant asks its coordinator about expired holds.
+    - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
+    - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`.
+    - `package`: The package whose module `main` declares the service. Defaults to the service's name.
+    - `port`: The port of the REST API. Defaults to 8201, 8202 and so on. The admin API listens on this port plus 20,
+      gRPC on this port plus 1000, and the admin gRPC API on this port plus 1020.
+    - `grpc`, `redis`: `false` if the service has no gRPC API, or needs no Redis.
+    - `settings`: Default values of the service's settings, such as `{log_level = "DEBUG"}`.
+    - `environment`: Default values of other environment variables.
+
+    Attributes:
+        name: Key `name`. Names the data directory and the databases. Defaults to the name of the file's directory.
+        sources: Key `sources`: the import roots, relative to the file. Defaults to the file's directory.
+        services: The services by name.
+        plugin: Key `plugin`: a module whose variable `plugin` is a `Plugin`.
+        invariants: Key `invariants`: a module with the invariants that `dockyard audit` checks.
+        has_fixed_ports: True if the file chooses a port. Otherwise `dockyard up` moves to free ports when it must.
+    """
+
+    name: str
+    sources: tuple[str, ...]
+    services: Mapping[str, ServiceSpec]
+    plugin: str = ""
+    invariants: str = ""
+    has_fixed_ports: bool = False
+
+    @classmethod
+    def find(cls, directory: Path | None = None) -> "System":
+        """Load the `dockyard.toml` in `directory` or the nearest directory above it.
+
+        Args:
+            directory: Where to start. By default the variable DOCKYARD_SYSTEM names the file, or else the search starts
+                in the current directory.
+
+        Raises:
+            SystemFileError: If there is no such file, or it is invalid.
+        """
+        path = find_file(directory)
+        if path is None:
+            raise SystemFileError(describe_missing_file(directory))
+        return cls.load(path)
+
+    @classmethod
+    def load(cls, path: Path) -> "System":
+        """Load a system's description from the file at `path`.
+
+        Raises:
+            SystemFileError: If the file is unreadable or invalid.
+        """
+        try:
+            return _parse_system(tomllib.loads(path.read_text(encoding="utf-8")), path.resolve().parent)
+        except OSError as error:
+            raise SystemFileError(f"{path} cannot be read ({error.strerror})") from None
+        except ValueError as error:
+            raise SystemFileError(f"{path}: {error}") from None
+
+    def services_at(self, port_offset: int) -> Mapping[str, ServiceSpec]:
+        """Return the services by name, with `port_offset` added to every port."""
+        return {name: service.with_port_offset(port_offset) for name, service in self.services.items()}
+
+    def grpc_peers(self, name: str) -> Sequence[str]:
+        """Return the services whose gRPC address a service gets: those that it calls, and those that call it."""
+        callers = (caller.name for caller in self.services.values() if name in caller.peers and caller.grpc_port)
+        return [*dict.fromkeys((*self.services[name].peers, *callers))]
+
+    def callers_first(self) -> Iterator[Sequence[str]]:
+        """Yield the services in groups, each before the services that it calls. A cycle ends the ordering."""
+        remaining = dict(self.services)
+        while remaining:
+            called = {peer for service in remaining.values() for peer in (*service.peers, *service.http_peers)}
+            group = [name for name in remaining if name not in called] or [*remaining]
+            yield group
+            remaining = {name: service for name, service in remaining.items() if name not in group}
+
+    def import_module(self, name: str) -> ModuleType:
+        """Put the system's sources on the import path, and import a module such as `trips.main`.
+
+        Raises:
+            SystemFileError: If there is no such module.
+        """
+        sys.path[:0] = [source for source in self.sources if source not in sys.path]
+        try:
+            return import_module(name)
+        except ModuleNotFoundError as error:
+            if not f"{name}.".startswith(f"{error.name}."):
+                raise
+            raise SystemFileError(
+                f"{FILE_NAME} needs the module {name}, which is not in {', '.join(self.sources)}: "
+                "create it, or correct its name or `sources`"
+            ) from None
+
+    def load_plugin(self) -> Plugin:
+        """Import the system's plugin, or return an empty one if it has none.
+
+        Raises:
+            SystemFileError: If the module is missing or declares no plugin.
+        """
+        plugin = getattr(self.import_module(self.plugin), "plugin", None) if self.plugin else Plugin()
+        if not isinstance(plugin, Plugin):
+            raise SystemFileError(f"the module {self.plugin} must assign a `dockyard_cli.Plugin` to `plugin`")
+        return plugin
+
+    def load_invariants(self) -> "Sequence[Invariant]":
+        """Import the system's invariants, not including the built-in ones.
+
+        Raises:
+            SystemFileError: If the module is missing or declares no invariant.
+        """
+        from dockyard.audit import Invariant
+
+        if not self.invariants:
+            return []
+        found = [value for value in vars(self.import_module(self.invariants)).values() if isinstance(value, Invariant)]
+        if not found:
+            raise SystemFileError(f"the module {self.invariants} has no function with the decorator `@invariant`")
+        return found
+
+
+def find_file(directory: Path | None = None) -> Path | None:
+    """Return the path of the file that `System.find` would load, or None if there is none."""
+    if directory is None and os.environ.get(FILE_ENV):
+        return Path(os.environ[FILE_ENV])
+    start = (directory or Path.cwd()).resolve()
+    return next((path for parent in (start, *start.parents) if (path := parent / FILE_NAME).is_file()), None)
+
+
+def describe_missing_file(directory: Path | None = None) -> str:
+    return (
+        f"there is no {FILE_NAME} in {directory or Path.cwd()} or above it: change to your system's directory, "
+        "or create the file with a line `[services.NAME]` for each service"
+    )
+
+
+class _ServiceTable(msgspec.Struct):
+    peers: tuple[str, ...] = ()
+    http_peers: tuple[str, ...] = ()
+    external_peers: dict[str, str] = {}
+    package: str = ""
+    port: Annotated[int, msgspec.Meta(ge=1024, le=14_000)] | None = None
+    grpc: bool = True
+    redis: bool = True
+    settings: dict[str, Any] = {}
+    environment: dict[str, str] = {}
+
+
+class _SystemTable(msgspec.Struct):
+    name: str = ""
+    sources: tuple[str, ...] = (".",)
+    plugin: str = ""
+    invariants: str = ""
+    services: dict[str, dict[str, Any]] = {}
+
+
+def _convert(values: Mapping[str, Any], table: type[T], where: str) -> T:
+    """Validate one table of the file, and raise `ValueError` for an unknown key or a value of the wrong type."""
+    if unknown := values.keys() - table.__annotations__.keys():
+        raise ValueError(f"{where}unknown key `{min(unknown)}`: choose from {', '.join(table.__annotations__)}")
+    try:
+        return msgspec.convert(values, table)
+    except msgspec.ValidationError as error:
+        raise ValueError(where + str(error).replace("`$.", "`")) from None
+
+
+def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
+    file = _convert(values, _SystemTable, "")
+    if not file.services:
+        raise ValueError("no service is declared: add a line `[services.NAME]` for each one")
+    name = file.name or re.sub(r"[^a-z0-9]+", "_", directory.name.lower()).lstrip("_0123456789")[:28] or "system"
+    _check_name(name, "name")
+    sources = [(directory / source).resolve() for source in file.sources]
+    if missing := [source for source in sources if not source.is_dir()]:
+        raise ValueError(f"sources: {missing[0]} is not a directory")
+    tables = {key: _convert(table, _ServiceTable, f"[services.{key}]: ") for key, table in file.services.items()}
+    services = _parse_services(tables)
+    system = System(
+        name,
+        tuple(map(str, sources)),
+        services,
+        file.plugin,
+        file.invariants,
+        has_fixed_ports=any(table.port for table in tables.values()),
+    )
+    for service in services.values():
+        _check_peers(system, service)
+    return system
+
+
+def _parse_services(tables: Mapping[str, _ServiceTable]) -> dict[str, ServiceSpec]:
+    """Build the services, giving default ports to those without one, and check that no port is used twice."""
+    services: dict[str, ServiceSpec] = {}
+    used: dict[int, str] = {}
+    for name in sorted(tables, key=lambda name: tables[name].port is None):
+        service = services[name] = _parse_service(name, tables[name], tables[name].port or _default_port(used))
+        if shared := service.ports.keys() & used.keys():
+            port = min(shared)
+            raise ValueError(f"{used[port]} and {service.ports[port]} both use port {port}: change one `port`")
+        used |= service.ports
+    return {name: services[name] for name in tables}
+
+
+def _default_port(used: Collection[int]) -> int:
+    distances = (0, ADMIN_PORT_DISTANCE, GRPC_PORT_DISTANCE, GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE)
+    return next(port for port in count(FIRST_DEFAULT_PORT) if all(port + step not in used for step in distances))
+
+
+def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
+    _check_name(name, f"[services.{name}]")
+    if name in RESERVED_NAMES:
+        raise ValueError(f"[services.{name}]: the names {', '.join(RESERVED_NAMES)} are reserved: choose another")
+    service = ServiceSpec(
+        name=name,
+        package=table.package or name,
+        http_port=port,
+        admin_http_port=port + ADMIN_PORT_DISTANCE,
+        grpc_port=port + GRPC_PORT_DISTANCE if table.grpc else 0,
+        admin_grpc_port=port + GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE if table.grpc else 0,
+        uses_redis=table.redis,
+        peers=table.peers,
+        http_peers=table.http_peers,
+        external_peers=table.external_peers,
+    )
+    return replace(service, environ=table.environment | service.to_environ(table.settings))
+
+
+def _check_name(name: str, where: str) -> None:
+    if not NAME_PATTERN.fullmatch(name):
+        raise ValueError(f"{where}: {name!r} must be a lowercase letter followed by at most 27 of a-z, 0-9 and _")
+
+
+def _check_peers(system: System, service: ServiceSpec) -> None:
+    where = f"[services.{service.name}]"
+    for peer in (*service.peers, *service.http_peers):
+        if peer not in system.services:
+            raise ValueError(
+                f"{where}: the peer {peer!r} is not one of {', '.join(system.services)}: "
+                f"add [services.{peer}], or give its address in `external_peers`"
+            )
+        if peer in service.peers and not system.services[peer].grpc_port:
+            raise ValueError(f"{where}: the peer {peer!r} has no gRPC API: move it to `http_peers`")
+    names = [*system.grpc_peers(service.name), *service.http_peers, *service.external_peers]
+    if repeated := [name for name in names if names.count(name) > 1]:
+        raise ValueError(
+            f"{where}: the peer {repeated[0]!r} would get two addresses: "
+            "connect two services through only one of `peers`, `http_peers` and `external_peers`"
+        )

@@ -1,0 +1,39 @@
+"""The `dockyard card-keys` command, which generates a key pair for encrypting card tokens."""
+
+import typer
+
+from dockyard_cli import JsonOption, print_result
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(card_keys)
+
+
+def generate_card_keys() -> dict[str, dict[str, str]]:
+    """Generate the key pair for card tokens, by service and setting. Only the payment service can decrypt."""
+    from dockyard.runtime.envelope_encryption import generate_key_pair
+
+    private, public = generate_key_pair()
+    return {"payment": {"card_private_keys": private}, "order": {"card_public_key": public}}
+
+
+def card_keys(as_json: JsonOption = False) -> None:
+    """Generate a key pair for encrypting card tokens.
+
+    Prints the keys as environment variables. `dockyard up` generates a pair for a local instance automatically.
+
+    To rotate keys, first give the payment service both private keys (NEW,OLD). Then give the order service the new
+    public key. Remove the old private key once all earlier orders have finished.
+    """
+    from rich.console import Group
+
+    from dockyard_cli import PlainTextLine
+
+    variables = {
+        f"DOCKYARD_{service}_{setting}".upper(): key
+        for service, settings in generate_card_keys().items()
+        for setting, key in settings.items()
+    }
+    print_result(
+        variables, as_json, lambda: Group(*(PlainTextLine(f"{name}={value}") for name, value in variables.items()))
+    )

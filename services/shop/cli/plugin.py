@@ -1,0 +1,18 @@
+"""The shop's additions to the `dockyard` command. `dockyard.toml` names this module."""
+
+from dockyard_cli import Plugin
+from shop.cli import bench, card_keys, catalogue, compare, demo, drill, order, seed
+
+plugin = Plugin(
+    description="Run the Dockyard platform, place and inspect orders, and test it under load and failures.",
+    commands=[module.register for module in (bench, card_keys, catalogue, compare, demo, drill, order, seed)],
+    help_sections={
+        "Run the platform": ("seed",),
+        "Use the services": ("order", "product", "carrier"),
+        "Test and measure": ("demo", "drill", "bench", "compare"),
+        "Prepare a deployment": ("card-keys",),
+    },
+    seed=seed.load_sample_data,
+    next_steps=lambda urls: seed.render_next_steps(urls["order"]),
+    secrets=[card_keys.generate_card_keys],
+)
