@@ -217,9 +217,7 @@ services:
       DOCKYARD_ORDER_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_ORDER_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
       DOCKYARD_ORDER_CARD_PUBLIC_KEY_FILE: /secrets/card_public_key
-      DOCKYARD_ORDER_INVENTORY_ADDRESS: inventory-grpc:9103
-      DOCKYARD_ORDER_PAYMENT_ADDRESS: payment-grpc:9102
-      DOCKYARD_ORDER_SHIPPING_ADDRESS: shipping-grpc:9104
+      DOCKYARD_ORDER_PEERS: '{"inventory": "inventory-grpc:9103", "payment": "payment-grpc:9102", "shipping": "shipping-grpc:9104"}'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01:8101", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}01:9101"]
     mem_limit: 160m
     depends_on:
@@ -248,8 +246,7 @@ services:
       DOCKYARD_PAYMENT_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_PAYMENT_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
       DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS_FILE: /secrets/card_private_keys
-      DOCKYARD_PAYMENT_PSP_URL: http://psp-http:8109
-      DOCKYARD_PAYMENT_COORDINATOR_ADDRESS: order-grpc:9101
+      DOCKYARD_PAYMENT_PEERS: '{"order": "order-grpc:9101", "psp": "http://psp-http:8109"}'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}02:8102", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}02:9102"]
     mem_limit: 160m
     depends_on:
@@ -276,7 +273,7 @@ services:
       DOCKYARD_INVENTORY_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_INVENTORY_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_INVENTORY_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
-      DOCKYARD_INVENTORY_COORDINATOR_ADDRESS: order-grpc:9101
+      DOCKYARD_INVENTORY_PEERS: '{"order": "order-grpc:9101"}'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}03:8103", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}03:9103"]
     mem_limit: 160m
     depends_on:
@@ -302,7 +299,7 @@ services:
       DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_SHIPPING_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_SHIPPING_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
-      DOCKYARD_SHIPPING_COORDINATOR_ADDRESS: order-grpc:9101
+      DOCKYARD_SHIPPING_PEERS: '{"order": "order-grpc:9101"}'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}04:8104", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}04:9104"]
     mem_limit: 160m
     depends_on:

@@ -22,7 +22,6 @@ import redis.asyncio as redis_client
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from redis import Redis
 
-from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
 from dockyard_cli import HOST
 from dockyard_cli.local import ports
@@ -33,6 +32,7 @@ from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from tests import forked_platform, process_logs, tracing
 from tests.postgres_servers import running_postgres, server_directory
+from tests.shop_system import SHOP
 from tests.temp_databases import TempDatabaseManager
 
 

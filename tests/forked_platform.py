@@ -78,8 +78,8 @@ class _ForkingPopen(subprocess.Popen[bytes]):
     """A `Popen` that runs `python -m` commands in the forked child without exec. Other commands run normally."""
 
     def __init__(self, argv: Sequence[str], **options: Any) -> None:
-        if argv[:3] == [sys.executable, "-P", "-m"]:
-            prepare = options.pop("preexec_fn")
+        if [*argv[:3]] == [sys.executable, "-P", "-m"]:
+            prepare = options.pop("preexec_fn", lambda: None)
 
             def run_in_child() -> NoReturn:
                 prepare()
@@ -106,6 +106,7 @@ def _run_module_and_exit(argv: Sequence[str], environ: Mapping[str, str]) -> NoR
     gc.enable()
     os.environ.clear()
     os.environ.update(environ)
+    sys.path[:0] = filter(None, environ.get("PYTHONPATH", "").split(os.pathsep))
     module = argv[0]
     sys.argv = [*argv]
     # `multiprocessing` replaced the supervisor's stdin.

@@ -22,9 +22,9 @@ from urllib.parse import urlsplit
 from dockyard.runtime import failpoints
 from dockyard.runtime.clock import SystemClock
 from dockyard.service import serve
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli import run_without_safeguards
 from dockyard_cli.local.polling import wait_until
+from shop.service_names import SERVICE_NAMES
 
 READY_TIMEOUT_SECONDS = 60.0
 EXIT_TIMEOUT_SECONDS = 60.0

@@ -10,8 +10,8 @@ import typer
 
 from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError
 from dockyard_cli.client_tls import tls_verify
-from dockyard_cli.options_and_output import print_stderr
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, homes_directory
+from dockyard_cli.options_and_output import print_stderr
 from dockyard_cli.system import describe_missing_file
 
 if TYPE_CHECKING:

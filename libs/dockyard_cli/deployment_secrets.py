@@ -20,8 +20,6 @@ import msgspec
 
 from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
-from dockyard_cli.plugins import Secrets
-from dockyard_cli.system import System
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
@@ -33,8 +31,10 @@ from dockyard_cli.local.database_provisioning import (
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform import ServiceAddress
 from dockyard_cli.local.redis import new_namespace
+from dockyard_cli.plugins import Secrets
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
 from dockyard_cli.remote_deployment import RemoteDeployment
+from dockyard_cli.system import System
 
 # Subdirectories for the infrastructure and for the CLI ("tools").
 NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
@@ -202,7 +202,8 @@ class SecretsDirectory:
             The database URL of each service, by service name.
         """
         owners = {
-            name: self._parse_login(name, "database_url", self._read(name, "database_url")) for name in self._system.services
+            name: self._parse_login(name, "database_url", self._read(name, "database_url"))
+            for name in self._system.services
         }
         admin_url, hint = self._read(POSTGRES, ADMIN_URL_FILE), f"correct {self._directory / POSTGRES / ADMIN_URL_FILE}"
         await provision_databases(admin_url, [self._database_spec(name, owner) for name, owner in owners.items()], hint)

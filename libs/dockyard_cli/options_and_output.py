@@ -1,8 +1,7 @@
 """Options, exit codes and output functions (text and JSON) shared by all CLI commands."""
 
 import sys
-from collections.abc import Callable, Mapping
-from importlib import import_module
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 

@@ -68,6 +68,8 @@ async def open_client(
 ) -> AsyncIterator[RetryingHttpClient]:
     """Open an HTTP client for the services at `urls` that retries failures until `timeout_seconds` from now."""
     async with httpx.AsyncClient(
-        timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(max(urls.values(), key=lambda url: url.startswith("https:")))
+        timeout=REQUEST_TIMEOUT_SECONDS,
+        trust_env=False,
+        verify=tls_verify(max(urls.values(), key=lambda url: url.startswith("https:"))),
     ) as http:
         yield RetryingHttpClient(http, urls, clock, clock.monotonic() + timeout_seconds)

@@ -1,7 +1,5 @@
 """The settings of the order service."""
 
-from collections.abc import Mapping
-
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
@@ -15,9 +13,6 @@ class OrderSettings(ServiceSettings):
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_ORDER_")
 
-    inventory_address: str = Field(description="`host:port` of the inventory service's gRPC API.")
-    payment_address: str = Field(description="`host:port` of the payment service's gRPC API.")
-    shipping_address: str = Field(description="`host:port` of the shipping service's gRPC API.")
     card_public_key: str = Field(
         pattern=f"^{KEY_PATTERN}$",
         description="Public key that encrypts card tokens. `dockyard card-keys` generates a key pair.",
@@ -75,12 +70,3 @@ class OrderSettings(ServiceSettings):
     allow_naive: bool = Field(
         default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."
     )
-
-    @property
-    def addresses(self) -> Mapping[str, str]:
-        """The `host:port` of each participant's gRPC API, by service name."""
-        return {
-            "inventory": self.inventory_address,
-            "payment": self.payment_address,
-            "shipping": self.shipping_address,
-        }

@@ -112,7 +112,7 @@ async def build(
         clients = {
             name: await stack.enter_async_context(
                 GrpcServiceClient.open(
-                    name, settings.addresses[name], certificates, safeguards.call_policy(name, core.clock)
+                    name, settings.peers[name], certificates, safeguards.call_policy(name, core.clock)
                 )
             )
             for name in PARTICIPANTS

@@ -12,7 +12,6 @@ class PaymentSettings(ServiceSettings):
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_PAYMENT_")
 
-    psp_url: str = Field(pattern=r"^https?://", description="Base URL of the payment provider.")
     card_private_keys: str = Field(
         pattern=f"^{KEY_PATTERN}(,{KEY_PATTERN})*$",
         repr=False,

@@ -60,7 +60,9 @@ def build_service(resources: ParticipantResources[PaymentSettings]) -> PaymentCo
     policy = resources.safeguards.call_policy(
         "payment provider", resources.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
     )
-    provider = HttpPaymentProvider(settings.psp_url, settings.card_private_keys, settings.psp_timeout_seconds, policy)
+    provider = HttpPaymentProvider(
+        settings.peers["psp"], settings.card_private_keys, settings.psp_timeout_seconds, policy
+    )
     resources.exit_stack.push_async_callback(provider.close)
     return PaymentComponents(resources, provider)
 

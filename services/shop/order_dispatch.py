@@ -4,8 +4,7 @@ from typing import Any
 from urllib.parse import quote
 
 from dockyard.errors import ConflictError, UnavailableError
-from dockyard_cli import ApiResponseError
-from dockyard_cli import RetryingHttpClient
+from dockyard_cli import ApiResponseError, RetryingHttpClient
 
 
 async def ship_order(services: RetryingHttpClient, order_id: str) -> dict[str, Any]:

@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from dockyard.runtime.clock import Clock
+from dockyard_cli import RetryingHttpClient, open_client
 from shop.service_names import MESSAGING_SERVICES
-from dockyard_cli import RetryingHttpClient
-from dockyard_cli import open_client
 
 
 def _product(sku: str, name: str, cents: int, on_hand: int) -> dict[str, Any]:

@@ -20,9 +20,8 @@ from alembic.script import ScriptDirectory
 from packaging.utils import canonicalize_name
 
 from dockyard.runtime.clock import SystemClock
-from shop.service_names import MESSAGING_SERVICES
-from tests.shop_system import SERVICES
 from dockyard_cli.local.polling import wait_until
+from shop.service_names import MESSAGING_SERVICES
 from tests.architecture.test_repo_hygiene import pinned_versions
 from tests.deploy.compose_helpers import (
     ROOT,
@@ -33,6 +32,7 @@ from tests.deploy.compose_helpers import (
     compose_project,
 )
 from tests.e2e.test_readme import quick_start_commands
+from tests.shop_system import SERVICES
 
 ORDERS = 200
 NEXT_VERSION = "next"

@@ -14,9 +14,9 @@ from typing import Any
 import httpx
 
 from dockyard.runtime.clock import SystemClock
+from dockyard_cli.local.polling import wait_until
 from shop.service_names import SERVICE_NAMES
 from tests.shop_system import SERVICES
-from dockyard_cli.local.polling import wait_until
 
 ROOT = Path(__file__).parents[2]
 UP_TIMEOUT_SECONDS = 300.0

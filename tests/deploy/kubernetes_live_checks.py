@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.shop_system import SHOP, migrations_of
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from shop.service_names import SERVICE_NAMES
 from tests.deploy.external_tools import eventually
 from tests.deploy.kubernetes_control_plane import KubectlClient, build_binaries, run_cluster
+from tests.shop_system import SHOP
 
 # The number of pods per app after a rollout. The autoscaler keeps two of each participant. The `tools` pods are the
 # `databases` Job and the audit.
@@ -47,7 +47,9 @@ def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 def create_secrets(cluster: KubectlClient, directory: Path) -> None:
     """Create the production Secrets as k8s/README.md describes."""
-    SecretsDirectory(directory, SHOP).generate(PostgresAndRedisAddresses("db.example.com:5432", "redis.example.com:6379"))
+    SecretsDirectory(directory, SHOP).generate(
+        PostgresAndRedisAddresses("db.example.com:5432", "redis.example.com:6379")
+    )
     cluster.kubectl("apply", "-f", directory / "../../../base/namespace.yaml")
     for name in ("order", "payment", "inventory", "shipping"):
         cluster.kubectl("create", "secret", "generic", f"{name}-secrets", f"--from-file={directory / name}")

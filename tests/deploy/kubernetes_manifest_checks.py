@@ -12,10 +12,9 @@ import pytest
 import yaml
 
 from dockyard.runtime.settings import load_settings
-from shop.service_names import MESSAGING_SERVICES
-from shop.service_names import SERVICE_NAMES
-from tests.shop_system import SERVICES
+from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
 from tests.e2e.test_readme import quick_start_commands
+from tests.shop_system import SERVICES
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]

@@ -1,5 +1,6 @@
 """Tests that docker-compose.yml and k8s/ match the services' settings, ports and secrets, and each other."""
 
+import json
 import os
 import re
 import subprocess
@@ -13,18 +14,15 @@ import pytest
 import yaml
 from opentelemetry.sdk import environment_variables as otel
 
-from tests.shop_system import SHOP, migrations_of
-from shop.service_names import MESSAGING_SERVICES
-from shop.service_names import SERVICE_NAMES
-from tests.shop_system import SERVICES
 from dockyard_cli import ServiceSpec
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.local import postgres
+from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
+from tests.shop_system import SERVICES, SHOP
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]
 OVERLAYS = ("dev", "prod")
-SERVICES_BY_NAME = {service.name: service for service in SERVICES}
 
 
 @cache
@@ -53,7 +51,7 @@ def kubernetes_environ(service: str, overlay: str) -> dict[str, str]:
     for generator in load_yaml(f"k8s/overlays/{overlay}/kustomization.yaml")[0]["configMapGenerator"]:
         if generator["name"] == service:
             lines += generator["literals"]
-    return dict(line.split("=", 1) for line in lines)
+    return dict(line.split("=", 1) for line in lines if not line.startswith("#"))
 
 
 def iter_service_environs() -> Iterator[tuple[str, str, dict[str, str]]]:
@@ -73,7 +71,7 @@ CASES = [
 @pytest.mark.parametrize(("service", "variables"), CASES)
 def test_required_settings_are_set_and_none_is_unknown(service: str, variables: dict[str, str]) -> None:
     fields = SETTINGS[service].model_fields
-    prefix = SERVICES_BY_NAME[service].env_prefix
+    prefix = SHOP.services[service].env_prefix
     setting_names = [name for name in variables if name not in (*vars(otel).values(), "no_proxy")]
     assert [name for name in setting_names if not name.startswith(prefix)] == []
     configured = {name.removeprefix(prefix).lower().removesuffix("_file") for name in setting_names}
@@ -82,14 +80,15 @@ def test_required_settings_are_set_and_none_is_unknown(service: str, variables: 
 
 
 @pytest.mark.parametrize(("service", "variables"), CASES)
-def test_ports_and_peer_addresses_match_the_topology(service: str, variables: dict[str, str]) -> None:
-    item = SERVICES_BY_NAME[service]
+def test_ports_and_peer_addresses_match_the_system_file(service: str, variables: dict[str, str]) -> None:
+    item = SHOP.services[service]
     for field in ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port"):
         assert int(variables.get(f"{item.env_prefix}{field.upper()}", 0)) == getattr(item, field)
-    for field, (peer, by_grpc) in (item.peers or {}).items():
-        address = variables[f"{item.env_prefix}{field.upper()}"]
+    peers = json.loads(variables.get(f"{item.env_prefix}PEERS", "{}"))
+    assert peers.keys() == {*SHOP.grpc_peers(service), *item.http_peers}
+    for peer, address in peers.items():
         if "example.com" not in address:
-            port = SERVICES_BY_NAME[peer].grpc_port if by_grpc else SERVICES_BY_NAME[peer].http_port
+            port = SHOP.services[peer].http_port if peer in item.http_peers else SHOP.services[peer].grpc_port
             assert address.removeprefix("http://").startswith(peer) and address.endswith(f":{port}")
 
 

@@ -8,8 +8,8 @@ from random import Random  # noqa: TID251  # seeded, so runs are reproducible
 import grpc
 import pytest
 
-from dockyard_cli import HOST
 from dockyard.v1 import coordination_pb2, messages_pb2
+from dockyard_cli import HOST
 from dockyard_cli.grpc_reflection_client import ReflectionClient
 from dockyard_cli.local.platform import LocalPlatform
 from shop.inventory.v1 import inventory_pb2

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.platform import LocalPlatform
+from shop.service_names import SERVICE_NAMES
 
 # The number of random requests per operation, which `make fuzz` sets. By default only the coverage phase runs, which
 # tests the boundary values of each schema.

@@ -7,11 +7,11 @@ from functools import partial
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from shop.service_names import PARTICIPANTS
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from order.saga import CHECKOUT_SAGAS
 from shop.audit.runner import audit_databases
+from shop.service_names import PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient, fresh_key

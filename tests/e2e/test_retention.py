@@ -9,15 +9,15 @@ import pytest
 
 from dockyard.db.purge import SECONDS_PER_DAY
 from dockyard.runtime.clock import SystemClock
-from shop.service_names import MESSAGING_SERVICES
-from tests.shop_system import SERVICES
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.audit.runner import audit_databases
+from shop.service_names import MESSAGING_SERVICES
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import PlatformClient
 from tests.integration.participant.harness import rows
+from tests.shop_system import SERVICES
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # Longer than an order takes on a busy machine.

@@ -10,12 +10,12 @@ import httpx
 import pytest
 
 from dockyard_cli import HOST
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.options import PlatformOptions
-from shop.cli.options import with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
+from shop.cli.options import with_naive_allowed
 from shop.load.order_generator import CoordinationMode
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.integration.local.test_platform_cli import run_cli, run_json

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 from redis import Redis
 
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.options import PlatformOptions
-from shop.cli.options import with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
+from shop.cli.options import with_naive_allowed
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
 from tests.e2e.trace_collector import LocalTraceCollector, collecting

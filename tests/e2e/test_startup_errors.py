@@ -1,5 +1,6 @@
 """Tests that a misconfigured service exits at start-up with a short error message and no traceback."""
 
+import json
 import os
 import subprocess
 from collections.abc import Mapping
@@ -9,6 +10,7 @@ import pytest
 
 from dockyard.runtime.envelope_encryption import generate_key_pair
 from dockyard_cli.local.ports import free_port
+from shop.service_names import PARTICIPANTS
 from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -17,7 +19,7 @@ UNREACHABLE_DATABASE_URL = "postgresql://unknown:secret-word@127.0.0.1:1/missing
 
 SERVICES: dict[str, dict[str, str]] = {
     "order": {
-        **dict.fromkeys(("INVENTORY_ADDRESS", "PAYMENT_ADDRESS", "SHIPPING_ADDRESS"), "127.0.0.1:1"),
+        "PEERS": json.dumps(dict.fromkeys(PARTICIPANTS, "127.0.0.1:1")),
         "CARD_PUBLIC_KEY": generate_key_pair()[1],
     },
     "inventory": {},

@@ -10,15 +10,15 @@ import grpc
 import pytest
 
 from dockyard.telemetry import names
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.options import PlatformOptions
-from shop.cli.options import with_naive_allowed
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.traces.spans import Span, decode_spans
 from dockyard_cli.traces.trace_tree import find_traces
 from shop import span_attributes
+from shop.cli.options import with_naive_allowed
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient

@@ -1,5 +1,6 @@
 """A complete platform behind fault-injecting TCP proxies, with background customers that keep ordering."""
 
+import json
 import os
 import threading
 from collections import Counter
@@ -10,7 +11,7 @@ from itertools import count
 from typing import Any
 from urllib.parse import urlsplit
 
-from tests.shop_system import SERVICES
+from dockyard_cli import ServiceSpec
 from dockyard_cli.local.platform import LocalPlatform
 from shop.drill.fault_proxy import HOST, FaultProxyNetwork
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
@@ -20,10 +21,12 @@ from tests.integration.coordination.harness import (
     CoordinationHarness,
     OrderSubmission,
 )
+from tests.shop_system import SERVICES
 
 # One customer per coordination mode, with pauses between orders, so that the load leaves CPU for fault recovery.
 CUSTOMERS = len(SAFE_COORDINATIONS)
 THINK_TIME_SECONDS = 0.4
+SERVER_SETTINGS = {"postgres": "database_url", "redis": "redis_url"}
 FAULT_SECONDS = float(os.environ.get("DOCKYARD_FAULT_SECONDS", "3"))
 # Recover the work of a crashed process sooner than in production. No guarantee depends on these intervals.
 FAST_RECOVERY_SETTINGS: Mapping[str, Mapping[str, str]] = {
@@ -76,12 +79,12 @@ class FaultyPlatform:
         """Return the settings that route each service's outgoing connections through the fault-injecting proxies."""
         settings = {}
         for service in SERVICES:
-            environ = self.platform.environment(service.name)
-            fields = {field: environ[service.env_prefix + field.upper()] for field in _peers(service.name)}
-            proxied = {
-                field: _via_proxy(url, self.network.get_port(service.name, _peers(service.name)[field]))
-                for field, url in fields.items()
+            addresses = {
+                peer: _via_proxy(address, self.network.get_port(service.name, peer))
+                for peer, address in _addresses(self.platform, service).items()
             }
+            proxied = {field: addresses.pop(server) for server, field in SERVER_SETTINGS.items() if server in addresses}
+            proxied["peers"] = json.dumps(addresses)
             settings[service.name] = proxied | dict(FAST_RECOVERY_SETTINGS.get(service.name, {}))
         return settings
 
@@ -127,22 +130,19 @@ class FaultyPlatform:
         return {name: service.pid for name, service in self.harness.services.items()}
 
 
-def _peers(service: str) -> dict[str, str]:
-    """Return a service's address settings, each mapped to the name of the peer that it points to."""
-    spec = next(candidate for candidate in SERVICES if candidate.name == service)
-    peers = {field: peer for field, (peer, _) in (spec.peers or {}).items()}
-    peers["database_url"] = "postgres"
-    if spec.uses_redis:
-        peers["redis_url"] = "redis"
-    return peers
+def _addresses(platform: LocalPlatform, service: ServiceSpec) -> dict[str, str]:
+    """Return the address of each server and peer that a service connects to, by name."""
+    environ = platform.environment(service.name)
+    variables = {server: service.env_prefix + field.upper() for server, field in SERVER_SETTINGS.items()}
+    servers = {server: environ[variable] for server, variable in variables.items() if variable in environ}
+    return {**servers, **json.loads(environ.get(f"{service.env_prefix}PEERS", "{}"))}
 
 
 def _targets(platform: LocalPlatform) -> dict[tuple[str, str], tuple[str, int]]:
     targets = {}
     for service in SERVICES:
-        environ = platform.environment(service.name)
-        for field_name, peer in _peers(service.name).items():
-            parts = urlsplit(_url(environ[service.env_prefix + field_name.upper()]))
+        for peer, address in _addresses(platform, service).items():
+            parts = urlsplit(_url(address))
             assert parts.hostname and parts.port, f"{service.name} has no host and port for {peer}"
             targets[service.name, peer] = (parts.hostname, parts.port)
     return targets

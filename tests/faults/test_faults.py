@@ -6,6 +6,7 @@ sets the duration of each fault, which `make soak` increases.
 """
 
 import asyncio
+import json
 import re
 import signal
 from collections.abc import Callable
@@ -19,13 +20,13 @@ import pytest
 
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HOST
-from shop.service_names import PARTICIPANTS
 from dockyard_cli.local.health_metrics import fetch_health
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import pause, wait_until
 from dockyard_cli.local.ports import free_port
 from order.choreography import DEADLINE_SECONDS
+from shop.service_names import PARTICIPANTS
 from tests.conftest import private_port_offset
 from tests.disk_full_helpers import fill_disk, small_disk
 from tests.e2e.platform_client import fresh_key
@@ -265,7 +266,7 @@ def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: Fault
     """
     others = {name: start_second_replica(faulty, name) for name in PARTICIPANTS}
     try:
-        faulty.harness.restart("order", **{f"{name}_address": address for name, (_, address) in others.items()})
+        faulty.harness.restart("order", peers=json.dumps({name: address for name, (_, address) in others.items()}))
         with faulty.run_traffic() as traffic:
             for name, (other, _) in others.items():
                 if not wait_until(partial(has_executed, other.url), SystemClock(), PROGRESS_TIMEOUT_SECONDS):

@@ -17,14 +17,13 @@ from statistics import median
 import msgspec
 import uvloop
 
-from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
-from shop.cli.bench import build_target
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import find_free_offset
 from dockyard_cli.options_and_output import print_result, print_stderr
 from dockyard_cli.tables import ResponsiveTable
+from shop.cli.bench import build_target
 from shop.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, BenchmarkTarget
 from shop.load.http_client import HttpConnection, encode_get, encode_post
 from shop.load.order_generator import OrderGenerator, OrderSize
@@ -32,6 +31,7 @@ from shop.load.process_stats import read_tree_cpu_seconds
 from shop.load.seed import seed_platform
 from tests.architecture.source_files import ROOT
 from tests.hostile_client_benchmark.http_attacks import ATTACKS, READY
+from tests.shop_system import SHOP
 
 # Leaves the default ports free for a platform that the user is running.
 FIRST_OFFSET = 1_000
@@ -153,7 +153,9 @@ def main(arguments: Sequence[str]) -> None:
         Path(home).chmod(0o711)
         platform = LocalPlatform.open(Path(home) / "platform")
         platform.up(
-            PlatformOptions(port_offset=find_free_offset(SHOP, FIRST_OFFSET)), stop_with_parent=True, report=print_stderr
+            PlatformOptions(port_offset=find_free_offset(SHOP, FIRST_OFFSET)),
+            stop_with_parent=True,
+            report=print_stderr,
         )
         try:
             table = uvloop.run(run(platform, attacks, options.rounds, options.seconds))

@@ -9,13 +9,11 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from tests.shop_system import SHOP, migrations_of
 from dockyard.db.database import Database
 from dockyard.eventsourcing.projector import Projector
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.postgres_log import PostgresSagaLog
-from shop.service_names import SERVICE_NAMES
 from inventory.adapters.queries import PostgresInventoryQueries
 from order.adapters import order_projection
 from order.adapters.admin_queries import PostgresAdminQueries
@@ -23,10 +21,11 @@ from order.adapters.queries import PostgresOrderQueries
 from order.saga import INPUT_TYPES, SAGAS
 from psp.adapters.postgres import PostgresChargeRepository
 from shipping.adapters.queries import PostgresShippingQueries
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
+from tests.shop_system import migrations_of
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-SERVICES = SHOP.services_at(0)
 # A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.
 IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")
 PAGE_SIZE = 3

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.shop_system import SHOP, migrations_of
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import rows
+from tests.shop_system import migrations_of
 
 RETENTION_DOC = (Path(__file__).parents[2] / "docs/data-retention.md").read_text()
 TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() AND tablename !~ '_version$'"

@@ -15,11 +15,11 @@ from statistics import median
 import uvloop
 
 from dockyard.runtime.clock import SystemClock, random_fraction
-from shop.cli.bench import build_target
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.temp_platform import temporary_platform
 from dockyard_cli.options_and_output import print_stderr
+from shop.cli.bench import build_target
 from shop.load import sql_baseline
 from shop.load.benchmark import POSTGRES, WARM_UP_SECONDS, BenchmarkRunner
 from shop.load.machine_info import describe_machine, format_machine

@@ -14,7 +14,7 @@ images:
   - {name: dockyard, newName: dockyard, newTag: local}
   - {name: dockyard-tools, newName: dockyard-tools, newTag: local}
 configMapGenerator:
-  - {name: payment, behavior: merge, literals: ["DOCKYARD_PAYMENT_PSP_URL=http://psp:8109"]}
+  - {name: payment, behavior: merge, literals: ['DOCKYARD_PAYMENT_PEERS={"order": "order-grpc:9101", "psp": "http://psp:8109"}']}
 secretGenerator:
   - name: order-secrets
     files: [secrets/order/database_url, secrets/order/redis_url, secrets/order/redis_namespace, secrets/order/card_public_key]

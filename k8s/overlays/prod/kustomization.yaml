@@ -11,4 +11,4 @@ components:
 images:
   - {name: dockyard, newName: registry.example.com/dockyard, newTag: 0.1.0}
 configMapGenerator:
-  - {name: payment, behavior: merge, literals: ["DOCKYARD_PAYMENT_PSP_URL=https://provider.example.com"]}
+  - {name: payment, behavior: merge, literals: ['DOCKYARD_PAYMENT_PEERS={"order": "order-grpc:9101", "psp": "https://provider.example.com"}']}

@@ -303,10 +303,10 @@ class ParticipantDefinition(Generic[S, P]):
             ]
             if relay and broker:
                 background_tasks += [relay.run, *_consumer_tasks(resources, broker, service.event_handlers)]
-            if settings.coordinator_address:
+            if "order" in settings.peers:
                 certificates = get_certificate_store(settings.tls_directory)
                 order_client = GrpcServiceClient.open(
-                    "order", settings.coordinator_address, certificates, safeguards.call_policy("order", clock)
+                    "order", settings.peers["order"], certificates, safeguards.call_policy("order", clock)
                 )
                 background_tasks += _coordinator_tasks(
                     resources, service, await exit_stack.enter_async_context(order_client)

@@ -207,11 +207,6 @@ class ServiceSettings(DatabaseSettings):
     purge_interval_seconds: float = Field(
         default=60, gt=0, le=86_400, description="Interval between purges of expired records."
     )
-    coordinator_address: str = Field(
-        default="",
-        description="`host:port` of the coordinator's gRPC API. If empty, expired holds are not resolved and the"
-        " records of finished transactions are not purged.",
-    )
     hold_lease_seconds: float = Field(
         default=60,
         gt=0,

@@ -1,7 +1,8 @@
-"""The `dockyard audit` command, which checks the platform's guarantees against its databases."""
+"""The `dockyard audit` command, which checks a system's invariants against its databases."""
 
 import sys
-from typing import TYPE_CHECKING, Annotated
+from collections import Counter
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -14,12 +15,12 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
-from shop.load.order_generator import CoordinationMode
+from dockyard_cli.system import System
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from shop.audit.runner import AuditReport
+    from dockyard.audit import AuditReport
 
 # Maximum findings in text output. --json includes all of them.
 DISPLAY_ROWS_MAX = 50
@@ -32,37 +33,46 @@ def register(app: typer.Typer) -> None:
 def audit(
     home: HomeOption,
     settle_seconds: Annotated[
-        float, typer.Option(min=0, max=600, help="Maximum time to wait for in-flight orders to finish.")
+        float, typer.Option(min=0, max=600, help="Maximum time to wait for work in flight to finish.")
     ] = 30.0,
     as_json: JsonOption = False,
 ) -> None:
-    """Check all databases for lost money, stock or orders.
+    """Check that the services' databases agree with each other.
 
-    Verifies the platform's guarantees against the records of every service and the payment provider.
+    Checks the invariants that dockyard.toml names, and that no saga, hold or prepared transaction is stuck. Warns about
+    parked sagas, dead letters and forced operator actions.
     """
     import asyncio
 
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.audit import audit as run_audit
     from dockyard_cli.remote_deployment import audit_database_urls
-    from shop.audit.runner import audit_databases
 
-    report = asyncio.run(
-        audit_databases(audit_database_urls(find_platform(home)), SystemClock(), settle_seconds, print_stderr)
-    )
-    print_result(
-        {
-            "settled": report.settled,
-            "checked": report.counts,
-            "violations": len(report.violations),
-            "violations_by_coordination": report.count_by_coordination(),
-            "violation_details": report.violations,
-            "warnings": report.warnings,
-        },
-        as_json,
-        lambda: _render(report),
-    )
+    urls, invariants = audit_database_urls(find_platform(home)), System.find().load_invariants()
+    report = asyncio.run(run_audit(urls, invariants, settle_seconds=settle_seconds, on_progress=print_stderr))
+    print_result(_to_dict(report), as_json, lambda: _render(report))
     if report.violations:
         sys.exit(EXIT_FAILED)
+
+
+def _label_names(report: "AuditReport") -> list[str]:
+    return [*dict.fromkeys(name for violation in report.violations for name in violation.labels)]
+
+
+def _to_dict(report: "AuditReport") -> dict[str, Any]:
+    by_label = {
+        f"violations_by_{name}": dict(Counter(item.labels.get(name, "") for item in report.violations).most_common())
+        for name in _label_names(report)
+    }
+    return {
+        "settled": report.settled,
+        "checked": report.counts,
+        "violations": len(report.violations),
+        **by_label,
+        "violation_details": [
+            {**item.labels, "rule": item.rule, "ids": item.ids, "message": item.message} for item in report.violations
+        ],
+        "warnings": report.warnings,
+    }
 
 
 def _render(report: "AuditReport") -> "RenderableType":
@@ -73,22 +83,18 @@ def _render(report: "AuditReport") -> "RenderableType":
     counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in report.counts.items())
     parts: list[RenderableType] = [PlainTextLine(f"checked {counts}")]
     if not report.settled:
-        parts.append(PlainTextLine("some orders were still in flight, so violations may be temporary", "yellow"))
+        parts.append(PlainTextLine("some work was still in flight, so violations may be temporary", "yellow"))
     parts += [
-        PlainTextLine(f"{finding.kind} {' '.join(finding.ids)}: {finding.message}", "yellow")
-        for finding in report.warnings[:DISPLAY_ROWS_MAX]
+        PlainTextLine(f"{' '.join((warning.kind, *warning.ids))}: {warning.message}", "yellow")
+        for warning in report.warnings[:DISPLAY_ROWS_MAX]
     ]
     if not report.violations:
-        parts.append(PlainTextLine("no violations: all guarantees hold", "bold green"))
-        return Group(*parts)
+        return Group(*parts, PlainTextLine("no violations: all guarantees hold", "bold green"))
     parts.append(PlainTextLine(f"{len(report.violations)} violations", "bold red"))
-    if report.count_by_coordination().keys() == {CoordinationMode.NAIVE}:
-        parts.append(PlainTextLine("all come from naive orders and are permanent: use another --home to start clean"))
-    table = ResponsiveTable("guarantee", "rule", "coordination", "ids", "detail")
-    for finding in report.violations[:DISPLAY_ROWS_MAX]:
-        table.add_row(
-            finding.guarantee, finding.rule, finding.coordination or "–", " ".join(finding.ids), finding.message
-        )
+    labels = _label_names(report)
+    table = ResponsiveTable("rule", *labels, "ids", "detail")
+    for item in report.violations[:DISPLAY_ROWS_MAX]:
+        table.add_row(item.rule, *(item.labels.get(name) or "–" for name in labels), " ".join(item.ids), item.message)
     if len(report.violations) > DISPLAY_ROWS_MAX:
         parts.append(PlainTextLine(f"showing the first {DISPLAY_ROWS_MAX}; use --json to see all"))
     return Group(*parts, table)

@@ -5,8 +5,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli.plugins import Plugin
-from dockyard_cli.system import System
 from dockyard_cli.api_client import not_running_message
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
@@ -16,6 +14,8 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
+from dockyard_cli.plugins import Plugin
+from dockyard_cli.system import System
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -78,7 +78,9 @@ def register(app: typer.Typer) -> None:
     app.command()(up)
     app.command()(down)
     app.command(epilog=exit_codes_help("a new process did not become ready, so the old one keeps running"))(restart)
-    app.command(epilog=exit_codes_help("the platform is down, or a process is starting, crashed, hangs or lags"))(status)
+    app.command(epilog=exit_codes_help("the platform is down, or a process is starting, crashed, hangs or lags"))(
+        status
+    )
 
 
 def up(
@@ -215,7 +217,9 @@ def _print_progress(message: str) -> None:
     print_stderr(f"· {message}")
 
 
-def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool = False, seeded_by: Plugin | None = None) -> None:
+def _print_started(
+    platform: "LocalPlatform", as_json: bool, *, already_up: bool = False, seeded_by: Plugin | None = None
+) -> None:
     from rich.console import Group
 
     from dockyard_cli.client_tls import with_admin_scheme
@@ -259,9 +263,7 @@ def down(home: HomeOption, as_json: JsonOption = False) -> None:
 
 def restart(
     home: HomeOption,
-    which: Annotated[
-        list[str] | None, typer.Argument(help="Services to restart. Defaults to all.")
-    ] = None,
+    which: Annotated[list[str] | None, typer.Argument(help="Services to restart. Defaults to all.")] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Restart local services one at a time without dropping requests.
@@ -287,7 +289,9 @@ def restart(
             f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(system.services)}"
         )
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
-    names = which or [name for group in system.callers_first() for name in group if name in platform.database_urls][::-1]
+    names = (
+        which or [name for group in system.callers_first() for name in group if name in platform.database_urls][::-1]
+    )
     asyncio.run(migrate_all(system, {name: platform.database_urls[name] for name in names}, _print_progress))
     pids = {}
     states = platform.state.running

@@ -36,7 +36,7 @@ async def migrate_all(
         system: The system that the services belong to.
         urls: The URLs of the databases to migrate, by service name.
         report: Called with a progress message that names the migrated services, if there are any.
-        home: The data directory to name in the error message if its databases are too old to migrate. None if the
+        home: The data directory to name in the error message if its databases cannot be migrated. None if the
             databases are stored elsewhere.
 
     Raises:
@@ -60,10 +60,10 @@ async def migrate_all(
         report("migrated " + ", ".join(sorted(migrated)))
 
 
-def find_migrations(system: System, name: str) -> Path:
-    """Import a service and return the directory of its migrations."""
+def find_migrations(system: System, name: str) -> Path | None:
+    """Import a service and return the directory of its migrations, if it has any."""
     main = system.import_module(f"{system.services[name].package}.main")
-    directory: Path = (getattr(main, "PROCESS", None) or main.service).migrations
+    directory: Path | None = (getattr(main, "PROCESS", None) or main.service).migrations
     return directory
 
 
@@ -71,7 +71,7 @@ async def _migrate(task: _Task, name: str) -> None:
     """Migrate one service's database, or exit with a one-line description of the failure."""
     import traceback
 
-    from dockyard.db.migrate import PreReleaseSchemaError, migrate
+    from dockyard.db.schema import SchemaMismatchError, migrate
 
     try:
         directory = find_migrations(task.system, name)
@@ -85,10 +85,9 @@ async def _migrate(task: _Task, name: str) -> None:
         if await migrate(task.urls[name], directory):
             print(MIGRATED_MARKER + name, flush=True)
     except Exception as error:  # noqa: BLE001  (so may its migrations)
-        if task.home and isinstance(error, PreReleaseSchemaError):
+        if task.home and isinstance(error, SchemaMismatchError):
             sys.exit(
-                f"{task.home} contains data of a pre-release version, which cannot be migrated:"
-                " delete that directory, or choose another one with --home"
+                f"{error}. To start again without data, delete {task.home}, or choose another directory with --home"
             )
         sys.exit(f"the schema of {name} could not be migrated: {_describe(error)}")
 

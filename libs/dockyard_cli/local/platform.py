@@ -18,7 +18,6 @@ from pathlib import Path
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
-from dockyard_cli.system import HOST, ServiceSpec
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.local import control_requests, orphans, state
 from dockyard_cli.local.detached_supervisor import SupervisorArgs, launch_supervisor
@@ -28,11 +27,12 @@ from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.processes import send_signal, wait_for_exit
 from dockyard_cli.local.service_config import (
-    process_names,
     process_environ,
+    process_names,
     with_replicas,
 )
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
+from dockyard_cli.system import HOST, ServiceSpec
 
 # Covers all shutdown stages: the services, group by group, and then the servers.
 STOP_TIMEOUT_SECONDS = 60.0

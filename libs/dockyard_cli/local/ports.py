@@ -5,8 +5,8 @@ import secrets
 import socket
 from collections import deque
 
-from dockyard_cli.system import HOST
 from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.system import HOST
 
 # Above the service ports of most instances, and below the ephemeral port range of Linux.
 FIRST_PORT = 30_000

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
 from dockyard_cli.local.errors import HostEnvironmentError
-from dockyard_cli.plugins import Plugin
 from dockyard_cli.local.state import PersistentPortsAndSecrets
+from dockyard_cli.plugins import Plugin
 
 
 def with_secrets(

@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
-from dockyard_cli.system import HOST, ServiceSpec
 from dockyard_cli.local import postgres, redis
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -21,6 +20,7 @@ from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS, Process, SupervisedProcessSpec
 from dockyard_cli.local.state import PersistentPortsAndSecrets
+from dockyard_cli.system import HOST, ServiceSpec
 
 # Next to the services' ports, and also outside the ephemeral port range.
 POSTGRES_PORT = 8110

@@ -4,10 +4,10 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
-from dockyard_cli.system import ServiceSpec, System
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.ports import is_free
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
+from dockyard_cli.system import ServiceSpec, System
 
 PORT_OFFSET_MAX = 50_000
 # Keeps the ports below the ephemeral port range of Linux, which starts at 32768.

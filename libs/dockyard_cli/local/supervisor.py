@@ -11,7 +11,7 @@ crashes and disk errors: it keeps its state in memory and retries saving it. See
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -44,11 +44,11 @@ from dockyard_cli.local.process_specs import (
 from dockyard_cli.local.service_config import (
     assign_replica_ports,
     check_no_overrides,
+    find_free_offset,
     process_environ,
     process_names,
     service_environ,
     service_name,
-    find_free_offset,
     with_replicas,
 )
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
@@ -226,7 +226,10 @@ class Supervisor:
             else ""
         )
         persistent = self._save_secrets(with_secrets(self._state.persistent, names, self._system.load_plugin()))
-        specs = [DatabaseSpec(name, database_name(self._system.name, name, suffix), persistent.role_passwords[name]) for name in names]
+        specs = [
+            DatabaseSpec(name, database_name(self._system.name, name, suffix), persistent.role_passwords[name])
+            for name in names
+        ]
         urls = await provision_databases(self._state.postgres_url, specs)
         await migrate_all(self._system, urls, self._report, None if self._options.postgres_url else self._home.path)
         self._update_state(replace(self._state, database_urls=urls))

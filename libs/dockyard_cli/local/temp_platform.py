@@ -40,7 +40,9 @@ def temporary_platform(
     platform = LocalPlatform.open(temp_dir / "home")
     succeeded = False
     try:
-        offset = find_free_offset(options.system, PORT_OFFSET_MIN + PORT_OFFSET_STEP * int(OFFSET_CHOICES * random_fraction()))
+        offset = find_free_offset(
+            options.system, PORT_OFFSET_MIN + PORT_OFFSET_STEP * int(OFFSET_CHOICES * random_fraction())
+        )
         platform.up(replace(options, port_offset=offset), stop_with_parent=True, report=report)
         yield platform
         succeeded = True

@@ -14,8 +14,8 @@ import grpc
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard_cli.system import HOST
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.system import HOST
 from dockyard_cli.traces.store import SpanStore
 
 SERVICE = "opentelemetry.proto.collector.trace.v1.TraceService"

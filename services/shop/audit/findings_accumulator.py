@@ -17,13 +17,12 @@ from shop.audit.transaction_index import (
     StockAndParcelTotals,
     build_index,
 )
-from shop.audit.warnings import AuditWarning, collect_warnings
 
 
 class FindingsAccumulator:
     """Collector of audit results, which checks database records in chunks and keeps only violations and totals.
 
-    It also keeps the warnings. `in_flight` counts unfinished work: running checkouts, payments that await the payment
+    `in_flight` counts unfinished work: running checkouts, payments that await the payment
     provider, and replicated data that still lags. Pending orders of the uncoordinated (naive) mode are not counted,
     because they never resume.
     """
@@ -31,7 +30,6 @@ class FindingsAccumulator:
     def __init__(self) -> None:
         self.in_flight = 0
         self.counts = Counter(_count_records(AuditRecords()))
-        self.warnings: list[AuditWarning] = []
         self._violations: list[GuaranteeViolation] = []
         self._totals = StockAndParcelTotals()
         # The products and carrier capacities to compare the totals with. They are few enough to keep in memory.
@@ -49,7 +47,6 @@ class FindingsAccumulator:
         )
         self.in_flight += _count_in_flight(chunk) + len(replication_violations)
         self.counts.update(_count_records(chunk))
-        self.warnings += collect_warnings(chunk)
 
     def collect_violations(self) -> list[GuaranteeViolation]:
         """Return all guarantee violations that the audit scan found, sorted. Call this after the last chunk."""
@@ -77,6 +74,4 @@ def _count_records(chunk: AuditRecords) -> dict[str, int]:
         "products": len(chunk.products),
         "shipments": len(chunk.shipments),
         "prepared_transactions": len(chunk.prepared),
-        "dead_letters": sum(record.count for record in chunk.dead_letters),
-        "forced_actions": len(chunk.forced_actions),
     }

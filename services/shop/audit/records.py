@@ -76,30 +76,6 @@ class ProductListingRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class DeadLetterCountRecord:
-    """Audit record that counts dead letters (failed messages) and the messages blocked behind them.
-
-    It covers one consumer group and one ordering key (`subject`). `error` is the error of the first message.
-    """
-
-    service: str
-    consumer_group: str
-    subject: str
-    count: int
-    error: str
-
-
-@dataclass(frozen=True, slots=True)
-class ForcedAdminActionRecord:
-    """Audit record of an admin action that an operator forced although the services' records contradicted it."""
-
-    transaction_id: str
-    action_type: str
-    operator: str
-    justification: str
-
-
-@dataclass(frozen=True, slots=True)
 class ProductStockRecord:
     sku: str
     on_hand: int
@@ -215,5 +191,3 @@ class AuditRecords:
     prepared: Sequence[PreparedTransactionRecord] = field(default_factory=tuple)
     listings: Sequence[ProductListingRecord] = field(default_factory=tuple)
     catalogue: Sequence[ProductListingRecord] = field(default_factory=tuple)
-    dead_letters: Sequence[DeadLetterCountRecord] = field(default_factory=tuple)
-    forced_actions: Sequence[ForcedAdminActionRecord] = field(default_factory=tuple)

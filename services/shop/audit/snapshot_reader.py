@@ -16,14 +16,10 @@ import msgspec
 
 from dockyard.db.postgres import connect
 from dockyard.errors import UnavailableError
-from shop.service_names import MESSAGING_SERVICES
-from shop.service_names import SERVICE_NAMES
 from shop.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
     ChoreographyStatusRecord,
-    DeadLetterCountRecord,
-    ForcedAdminActionRecord,
     LedgerEntrySumRecord,
     OrderRecord,
     PaymentBalanceRecord,
@@ -37,6 +33,7 @@ from shop.audit.records import (
     StockDeductionRecord,
 )
 from shop.audit.table_cursor import TableCursor, TableQuery
+from shop.service_names import SERVICE_NAMES
 
 Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
 
@@ -62,14 +59,6 @@ READ_MODEL_SQL = """
 """
 CATALOGUE_SQL = "SELECT sku, name, price_minor, currency, revision FROM catalogue"
 LISTINGS_SQL = "SELECT sku, name, price_minor, currency, revision FROM products"
-FORCED_ACTIONS_SQL = (
-    "SELECT transaction_id, action_type, operator, justification FROM operator_actions WHERE forced AND NOT rejected"
-)
-# Groups the messages of each ordering key that is blocked by a dead letter.
-DEAD_LETTERS_SQL = """
-    SELECT consumer_group, subject, count(*), (array_agg(error ORDER BY message_id))[1]
-      FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
-"""
 SAGAS_SQL = "SELECT saga_id, status, parked_reason FROM sagas"
 CHOREOGRAPHIES_SQL = """
     SELECT order_id, status, coalesce(parked_reason, ''), extract(epoch FROM now() - deadline_at)::float8
@@ -148,7 +137,6 @@ TABLE_QUERIES = (
     TableQuery("order", "sagas", _to_saga_record, SAGAS_SQL, "saga_id"),
     TableQuery("order", "choreographies", ChoreographyStatusRecord, CHOREOGRAPHIES_SQL, "order_id"),
     TableQuery("order", "catalogue", ProductListingRecord, CATALOGUE_SQL),
-    TableQuery("order", "forced_actions", ForcedAdminActionRecord, FORCED_ACTIONS_SQL),
     TableQuery("inventory", "products", ProductStockRecord, STOCK_SQL),
     TableQuery("inventory", "listings", ProductListingRecord, LISTINGS_SQL),
     TableQuery("inventory", "deductions", _to_deduction_record, DEDUCTIONS_SQL, "transaction_id"),
@@ -162,10 +150,6 @@ TABLE_QUERIES = (
             name, "prepared", partial(PreparedTransactionRecord, name), PREPARED_TRANSACTIONS_SQL, "transaction_id"
         )
         for name in SERVICE_NAMES
-    ),
-    *(
-        TableQuery(name, "dead_letters", partial(DeadLetterCountRecord, name), DEAD_LETTERS_SQL)
-        for name in MESSAGING_SERVICES
     ),
 )
 

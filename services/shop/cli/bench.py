@@ -9,13 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli import ensure_platform
-from dockyard_cli import EXIT_FAILED
-from dockyard_cli import HomeOption
-from dockyard_cli import JsonOption
+from dockyard_cli import EXIT_FAILED, HomeOption, JsonOption, ensure_platform, print_result, print_stderr
 from shop.cli.options import load_plotter
-from dockyard_cli import print_result
-from dockyard_cli import print_stderr
 from shop.load.order_generator import CoordinationMode, OrderSize
 
 if TYPE_CHECKING:
@@ -138,11 +133,7 @@ def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
     Only processes that `dockyard up` started are included in CPU measurements.
     """
     from dockyard.errors import NotFoundError
-    from dockyard_cli import HOST
-    from dockyard_cli import with_admin_scheme
-    from dockyard_cli import LocalPlatform
-    from dockyard_cli import audit_database_urls
-    from dockyard_cli import http_addresses
+    from dockyard_cli import HOST, LocalPlatform, audit_database_urls, http_addresses, with_admin_scheme
     from shop.load.benchmark import BenchmarkTarget
 
     addresses = http_addresses(platform)

@@ -5,18 +5,20 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli import AfterOption
-from dockyard_cli import ApiResponseError
-from dockyard_cli import IdempotencyKeyOption
-from dockyard_cli import LimitOption
-from dockyard_cli import find_platform
-from dockyard_cli import idempotency_header
-from dockyard_cli import request_json
-from dockyard_cli import HomeOption
-from dockyard_cli import JsonOption
+from dockyard_cli import (
+    AfterOption,
+    ApiResponseError,
+    HomeOption,
+    IdempotencyKeyOption,
+    JsonOption,
+    LimitOption,
+    find_platform,
+    idempotency_header,
+    print_result,
+    print_stderr,
+    request_json,
+)
 from shop.cli.options import format_money
-from dockyard_cli import print_result
-from dockyard_cli import print_stderr
 
 if TYPE_CHECKING:
     from dockyard_cli import ResponsiveTable

@@ -5,12 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli import EXIT_FAILED
-from dockyard_cli import JsonOption
-from shop.cli.options import PlotOption
-from shop.cli.options import load_plotter
-from dockyard_cli import print_result
-from dockyard_cli import print_stderr
+from dockyard_cli import EXIT_FAILED, JsonOption, print_result, print_stderr
+from shop.cli.options import PlotOption, load_plotter
 
 if TYPE_CHECKING:
     from shop.compare.plan import ComparisonPlan
@@ -60,9 +56,8 @@ def _run_comparison(plan: "ComparisonPlan", keep: bool) -> "ComparisonResult":
     import uvloop
 
     from dockyard.runtime.clock import SystemClock
-    from dockyard_cli import PlatformOptions
+    from dockyard_cli import PlatformOptions, temporary_platform
     from shop.cli.options import with_naive_allowed
-    from dockyard_cli import temporary_platform
     from shop.compare.runner import ComparisonRunner
 
     with temporary_platform(with_naive_allowed(PlatformOptions()), print_stderr, keep=keep) as platform:

@@ -6,11 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli import ensure_platform
-from dockyard_cli import EXIT_FAILED
-from dockyard_cli import HomeOption
-from dockyard_cli import JsonOption
-from dockyard_cli import print_result
+from dockyard_cli import EXIT_FAILED, HomeOption, JsonOption, ensure_platform, print_result
 from shop.load.order_generator import CoordinationMode
 
 if TYPE_CHECKING:
@@ -114,8 +110,7 @@ def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
 def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli import PlainTextLine
-    from dockyard_cli import ResponsiveTable
+    from dockyard_cli import PlainTextLine, ResponsiveTable
 
     outcomes = ResponsiveTable("outcome", "orders", title="Order outcomes")
     for outcome, count in summary["outcomes"].items():

@@ -6,13 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli import EXIT_FAILED
-from dockyard_cli import JsonOption
-from shop.cli.options import PlotOption
-from dockyard_cli import exit_codes_help
-from shop.cli.options import load_plotter
-from dockyard_cli import print_result
-from dockyard_cli import print_stderr
+from dockyard_cli import EXIT_FAILED, JsonOption, exit_codes_help, print_result, print_stderr
+from shop.cli.options import PlotOption, load_plotter
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -95,8 +90,7 @@ def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "Drill
 def _render(report: "DrillReport") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli import PlainTextLine
-    from dockyard_cli import ResponsiveTable
+    from dockyard_cli import PlainTextLine, ResponsiveTable
     from shop.drill.report import format_metric
 
     tables = []

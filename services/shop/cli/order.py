@@ -7,21 +7,23 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli import REQUEST_TIMEOUT_SECONDS
-from dockyard_cli import AfterOption
-from dockyard_cli import IdempotencyKeyOption
-from dockyard_cli import LimitOption
-from dockyard_cli import find_platform
-from dockyard_cli import idempotency_header
-from dockyard_cli import request_json
-from dockyard_cli import EXIT_FAILED
-from dockyard_cli import EXIT_PENDING
-from dockyard_cli import HomeOption
-from dockyard_cli import JsonOption
-from dockyard_cli import exit_codes_help
+from dockyard_cli import (
+    EXIT_FAILED,
+    EXIT_PENDING,
+    REQUEST_TIMEOUT_SECONDS,
+    AfterOption,
+    HomeOption,
+    IdempotencyKeyOption,
+    JsonOption,
+    LimitOption,
+    exit_codes_help,
+    find_platform,
+    format_timestamp,
+    idempotency_header,
+    print_result,
+    request_json,
+)
 from shop.cli.options import format_money
-from dockyard_cli import format_timestamp
-from dockyard_cli import print_result
 from shop.load.order_generator import CoordinationMode
 
 if TYPE_CHECKING:
@@ -56,9 +58,7 @@ def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     customer: Annotated[str, typer.Option(help="Customer id.")] = "ada",
     card: Annotated[str, typer.Option(help="Card token, such as tok_ok, tok_declined or tok_slow.")] = "tok_ok",
     zone: Annotated[str, typer.Option(help="Destination country, as two capital letters.")] = "DE",
-    coordination: Annotated[
-        CoordinationMode, typer.Option(help="Coordination mode.")
-    ] = CoordinationMode.ORCHESTRATED,
+    coordination: Annotated[CoordinationMode, typer.Option(help="Coordination mode.")] = CoordinationMode.ORCHESTRATED,
     key: IdempotencyKeyOption = "",
     wait: WaitOption = 10,
     url: OrderUrlOption = "",

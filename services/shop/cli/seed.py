@@ -5,11 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli import find_platform
-from dockyard_cli import HomeOption
-from dockyard_cli import JsonOption
-from dockyard_cli import exit_codes_help
-from dockyard_cli import print_result
+from dockyard_cli import HomeOption, JsonOption, exit_codes_help, find_platform, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

@@ -10,8 +10,8 @@ import asyncpg
 
 from dockyard.db.postgres import connect
 from dockyard.errors import UnavailableError
-from shop.service_names import PARTICIPANTS
 from shop.compare.consistency_windows import OrderHistory, RecordedStepOperation
+from shop.service_names import PARTICIPANTS
 
 # Ample for several hundred thousand rows.
 QUERY_TIMEOUT_SECONDS = 120.0

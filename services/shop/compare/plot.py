@@ -5,14 +5,16 @@ from pathlib import Path
 
 from matplotlib.axes import Axes
 
-from shop.charts import RED
-from shop.charts import create_figure
-from shop.charts import plot_cpu
-from shop.charts import plot_latencies
-from shop.charts import plot_paired_bars
-from shop.charts import plot_rates
-from shop.charts import save_figure
-from shop.charts import set_categories
+from shop.charts import (
+    RED,
+    create_figure,
+    plot_cpu,
+    plot_latencies,
+    plot_paired_bars,
+    plot_rates,
+    save_figure,
+    set_categories,
+)
 from shop.compare.result import ComparisonResult, CoordinationModeResult
 
 LATENCY_MS_MIN = 10.0

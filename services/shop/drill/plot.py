@@ -2,10 +2,7 @@
 
 from pathlib import Path
 
-from shop.charts import BLUE
-from shop.charts import RED
-from shop.charts import create_figure
-from shop.charts import save_figure
+from shop.charts import BLUE, RED, create_figure, save_figure
 from shop.drill.report import DrillReport
 
 

@@ -9,16 +9,13 @@ from itertools import cycle, pairwise
 from statistics import median
 from urllib.parse import urlsplit
 
-from dockyard_cli import HOST
-from shop.service_names import MESSAGING_SERVICES
-from dockyard_cli import with_admin_scheme
-from dockyard_cli import ReplicaLeaseMetrics
-from dockyard_cli import fetch_health
+from dockyard_cli import HOST, ReplicaLeaseMetrics, fetch_health, with_admin_scheme
 from shop.drill.definition import DrillDefinition
 from shop.drill.environment import DrillEnvironment
 from shop.drill.failover_load_client import FailoverLoadClient, OrderTiming
 from shop.drill.fault_proxy import FaultProxy
 from shop.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from shop.service_names import MESSAGING_SERVICES
 
 # The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease
 # expires.

@@ -2,11 +2,11 @@
 
 import asyncio
 
-from shop.service_names import SERVICE_NAMES
 from shop.drill.definition import DrillDefinition
 from shop.drill.environment import DrillEnvironment
 from shop.drill.open_loop_load import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
 from shop.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from shop.service_names import SERVICE_NAMES
 
 LOAD_FACTOR = 0.3
 FAILED_METRIC = "failed requests"

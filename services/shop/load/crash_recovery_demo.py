@@ -10,11 +10,7 @@ import msgspec
 from dockyard.errors import DockyardError
 from dockyard.grpc.client import create_channel
 from dockyard.runtime.clock import Clock, IdGenerator
-from dockyard_cli import load_client_certificates
-from dockyard_cli import LocalPlatform
-from dockyard_cli import PlatformEndpoints
-from dockyard_cli import http_addresses
-from dockyard_cli import open_client
+from dockyard_cli import LocalPlatform, PlatformEndpoints, http_addresses, load_client_certificates, open_client
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport, audit_databases
 from shop.load.closed_loop import LoadResults, check_coordination_allowed, place_over_http

@@ -2,13 +2,15 @@
 
 from pathlib import Path
 
-from shop.charts import create_figure
-from shop.charts import plot_cpu
-from shop.charts import plot_latencies
-from shop.charts import plot_paired_bars
-from shop.charts import plot_rates
-from shop.charts import save_figure
-from shop.charts import set_categories
+from shop.charts import (
+    create_figure,
+    plot_cpu,
+    plot_latencies,
+    plot_paired_bars,
+    plot_rates,
+    save_figure,
+    set_categories,
+)
 from shop.load.concurrency_sweep import ConcurrencySweepResult, format_level
 from shop.load.database_usage import CommitAndStatementCounts
 

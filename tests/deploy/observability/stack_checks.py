@@ -22,10 +22,10 @@ from opentelemetry.util.types import AttributeValue
 
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import names
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.events.v1 import events_pb2
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import (

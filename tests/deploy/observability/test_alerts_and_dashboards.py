@@ -5,8 +5,8 @@ from importlib import import_module
 
 from dockyard.participant import grpc_command_stream
 from dockyard.telemetry import metrics
-from dockyard.topology import SERVICES
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
+from tests.shop_system import SERVICES
 
 METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")
 

@@ -7,6 +7,7 @@ import asyncpg
 import pytest
 import pytest_asyncio
 
+from dockyard.audit import audit, operator_warnings
 from shop.audit import table_cursor
 from shop.audit.findings_accumulator import FindingsAccumulator
 from shop.audit.snapshot_reader import read_records
@@ -277,7 +278,7 @@ async def test_dead_letters_and_forced_actions_are_reported_as_warnings(database
                ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'ticket 1', 'a photo', 'done', false, now(), false)
         """,
     )
-    warnings = sorted((await scan(databases)).warnings)
+    warnings = (await audit(databases, [operator_warnings], builtin=False)).warnings
     assert [(warning.kind, warning.ids) for warning in warnings] == [
         *[("dead-letters", ("ord_1",))] * 4,
         ("forced-action", ("ord_1",)),

@@ -16,12 +16,11 @@ from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import STREAM_PREFIX
 from dockyard.messaging.stream_partitioning import published_streams, stream_for
 from dockyard.runtime.clock import SystemClock
-from shop.service_names import MESSAGING_SERVICES
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import audit_databases
+from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
 from shop.topics import CHECKOUTS, ORDERS, TOPICS
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key
 from tests.forked_service import ForkedService

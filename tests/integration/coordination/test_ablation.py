@@ -4,8 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from shop.service_names import MESSAGING_SERVICES
-from shop.service_names import PARTICIPANTS
+from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.integration.coordination import contract_cases
 from tests.integration.coordination.conftest import open_harness

@@ -13,9 +13,9 @@ import pytest
 
 from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.executor import saga_failpoints
-from shop.service_names import MESSAGING_SERVICES
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE
 from order.saga import CHECKOUT_SAGAS
+from shop.service_names import MESSAGING_SERVICES
 from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness

@@ -17,7 +17,6 @@ import pytest
 from dockyard.errors import NotFoundError
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
-from shop.service_names import SERVICE_NAMES
 from dockyard_cli.commands.platform import restart
 from dockyard_cli.local import state
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -28,6 +27,7 @@ from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import is_free
 from dockyard_cli.local.processes import wait_for_exit
 from dockyard_cli.local.status import get_local_status
+from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory, private_port_offset
 from tests.temp_databases import TempDatabaseManager
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
 from tests import forked_module_runner
 from tests.conftest import private_port_offset
+from tests.shop_system import SHOP
 
 DOCKYARD = (sys.executable, "-m", "dockyard_cli")
 COMMAND_TIMEOUT_SECONDS = 120

@@ -14,7 +14,6 @@ import pytest
 
 from dockyard.db.schema import migrate
 from dockyard.runtime.clock import SystemClock
-from tests.shop_system import SERVICES, SHOP, migrations_of
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.local.database_provisioning import can_connect, provision_databases
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -22,6 +21,7 @@ from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
 from shop.audit.runner import audit_databases
 from tests.integration.local.test_platform_cli import error_message, run_cli
+from tests.shop_system import SERVICES, SHOP, migrations_of
 from tests.temp_databases import RUN_ID, TempDatabaseManager
 
 # Contains URL delimiters, quotes and an SQL injection attempt.

@@ -12,6 +12,7 @@ from order.config import OrderSettings
 from order.domain import TCC
 from order.main import ADMIN_GRPC_SERVICES, GRPC_SERVICES, build
 from shop.order.v1 import admin_pb2
+from shop.service_names import PARTICIPANTS
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.edge.servers import serve_admin, serve_http
 from tests.integration.order.admin_harness import (
@@ -194,9 +195,7 @@ async def test_admin_and_public_apis_are_served_separately(admin: AdminActionHar
         database_url=admin.orders.url,
         http_port=1,
         admin_http_port=1,
-        inventory_address=unreachable,
-        payment_address=unreachable,
-        shipping_address=unreachable,
+        peers=dict.fromkeys(PARTICIPANTS, unreachable),
         card_public_key=PUBLIC_KEY,
     )
     async with (

@@ -29,6 +29,7 @@ from order.main import build
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.service_names import PARTICIPANTS
 from shop.topics import TOPICS
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.checkout_event_helpers import make_event, publish
@@ -39,7 +40,6 @@ from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
-ADDRESS_SETTINGS = ("inventory_address", "payment_address", "shipping_address")
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
@@ -49,13 +49,13 @@ async def serve_order_service(
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
     """Serve the order service with inventory, payment and shipping unreachable, and yield HTTP and gRPC clients."""
     with closed_port() as port:
-        addresses = dict.fromkeys(ADDRESS_SETTINGS, f"127.0.0.1:{port}")
+        addresses = dict.fromkeys(PARTICIPANTS, f"127.0.0.1:{port}")
         defaults: dict[str, Any] = {
             "database_url": url,
             "http_port": 1,
             "admin_http_port": 1,
             "card_public_key": PUBLIC_KEY,
-            **addresses,
+            "peers": addresses,
         }
         async with (
             build(OrderSettings(**defaults, **settings)) as components,

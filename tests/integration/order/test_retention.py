@@ -14,6 +14,7 @@ from order.config import OrderSettings
 from order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE
 from order.handlers import CloseUnconfirmedOrder
 from order.saga import INPUT_TYPES
+from shop.service_names import PARTICIPANTS
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.order.harness import NOON, OrderHarness, shipment_booked, stock_deducted
 
@@ -24,7 +25,7 @@ SETTINGS: dict[str, Any] = {
     "http_port": 1,
     "admin_http_port": 1,
     "card_public_key": PUBLIC_KEY,
-    **dict.fromkeys(("inventory_address", "payment_address", "shipping_address"), "127.0.0.1:1"),
+    "peers": dict.fromkeys(PARTICIPANTS, "127.0.0.1:1"),
 }
 KEY_RETENTION_DAYS, HISTORY_RETENTION_DAYS = 7, 90
 SETTINGS |= {

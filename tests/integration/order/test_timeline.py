@@ -192,9 +192,9 @@ async def _serve_participants(payment: StubPaymentServicer) -> AsyncIterator[dic
     ):
         with closed_port() as port:
             yield {
-                "inventory_address": inventory_address,
-                "payment_address": payment_address,
-                "shipping_address": f"127.0.0.1:{port}",
+                "inventory": inventory_address,
+                "payment": payment_address,
+                "shipping": f"127.0.0.1:{port}",
             }
 
 

@@ -39,7 +39,7 @@ async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> Asy
         database_url=database_url,
         http_port=1,
         admin_http_port=1,
-        psp_url=psp_url,
+        peers={"psp": psp_url, **settings.pop("peers", {})},
         card_private_keys=PRIVATE_KEY,
         **overrides,
     )

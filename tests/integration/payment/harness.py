@@ -203,6 +203,6 @@ async def open_payment(
     url: str, provider: PaymentProvider, clock: ManualClock | None = None
 ) -> AsyncIterator[PaymentHarness]:
     """Yield a test harness for the payment service that uses the database at `url` and calls `provider`."""
-    settings = settings_for(PaymentSettings, url, psp_url="http://127.0.0.1:1", card_private_keys=PRIVATE_KEY)
+    settings = settings_for(PaymentSettings, url, peers={"psp": "http://127.0.0.1:1"}, card_private_keys=PRIVATE_KEY)
     async with open_resources("payment", settings, clock or InstantSleepClock()) as resources:
         yield PaymentHarness(resources, provider)

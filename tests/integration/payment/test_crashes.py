@@ -4,6 +4,7 @@ After a retry or recovery, the final state must be the same as without the crash
 """
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -181,7 +182,7 @@ async def stack(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterator
         tmp_path,
         database_url=payment_database,
         grpc_port=grpc_port,
-        psp_url=psp.url,
+        peers=json.dumps({"psp": psp.url}),
         card_private_keys=PRIVATE_KEY,
         # Recovery must not resume payments from an earlier crash, unless a test overrides this setting.
         recovery_min_age_seconds="3600",

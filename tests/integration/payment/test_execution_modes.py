@@ -241,7 +241,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(
         service = serve_payment(
             await make_database("payment", MIGRATIONS),
             str(psp.base_url),
-            coordinator_address=address,
+            peers={"order": address},
             prepared_tx_resolve_after_seconds=0.0,
             hold_resolve_interval_seconds=0.01,
         )

@@ -20,7 +20,6 @@ from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, as
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.service.serve import ServiceComponents
-from tests.shop_system import SERVICES
 from inventory import main as inventory
 from inventory.config import InventorySettings
 from order import main as order
@@ -36,17 +35,18 @@ from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.redis_namespace import NAMESPACE
+from tests.shop_system import SERVICES
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
 INJECTION_DELAY_SECONDS = 0.01
-# For each service: its main module, settings class and peer address settings. The addresses point to a closed port, so
+# For each service: its main module, settings class and gRPC peers. The addresses point to a closed port, so
 # the gRPC clients raise real errors too.
 SERVICE_CASES: dict[str, Any] = {
-    "order": (order, OrderSettings, ("inventory_address", "payment_address", "shipping_address")),
-    "inventory": (inventory, InventorySettings, ("coordinator_address",)),
-    "payment": (payment, PaymentSettings, ("coordinator_address",)),
-    "shipping": (shipping, ShippingSettings, ("coordinator_address",)),
+    "order": (order, OrderSettings, ("inventory", "payment", "shipping")),
+    "inventory": (inventory, InventorySettings, ("order",)),
+    "payment": (payment, PaymentSettings, ("order",)),
+    "shipping": (shipping, ShippingSettings, ("order",)),
     "psp": (psp, PspSettings, ()),
 }
 
@@ -148,12 +148,12 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
         "database_url": database_url,
         "http_port": 1,
         "admin_http_port": 1,
-        **dict.fromkeys(peers, f"127.0.0.1:{port}"),
+        "peers": {"psp": f"http://127.0.0.1:{port}", **dict.fromkeys(peers, f"127.0.0.1:{port}")},
     }
     if name != "psp":
         values |= {"redis_url": redis_url, "redis_namespace": NAMESPACE}
     if name == "payment":
-        values |= {"psp_url": f"http://127.0.0.1:{port}", "card_private_keys": PRIVATE_KEY}
+        values["card_private_keys"] = PRIVATE_KEY
     if name == "order":
         values["card_public_key"] = PUBLIC_KEY
     build: AbstractAsyncContextManager[ServiceComponents] = module.PROCESS.build(settings(**values))

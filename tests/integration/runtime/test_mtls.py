@@ -12,7 +12,6 @@ import httpx
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from tests.shop_system import SHOP, migrations_of
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.grpc.client import call_unary, create_channel
 from dockyard.runtime.certificates import CertificateStore
@@ -22,6 +21,7 @@ from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.dev_ca import create_ca, issue_certificate
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
+from tests.shop_system import SHOP
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE_SCRIPT = """

@@ -226,7 +226,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(make_database:
     async with serve_coordinator() as address:
         service = serve_shipping(
             await make_database("shipping", MIGRATIONS),
-            coordinator_address=address,
+            peers={"order": address},
             prepared_tx_resolve_after_seconds=0.0,
             hold_resolve_interval_seconds=0.01,
         )

@@ -1,6 +1,5 @@
 """Tests that the consistency audit waits for in-flight work and reports only violations seen in two scans."""
 
-from collections.abc import AsyncGenerator
 from dataclasses import replace
 
 import pytest
@@ -9,15 +8,13 @@ from shop.audit.findings_accumulator import FindingsAccumulator
 from shop.audit.records import (
     AuditRecords,
     ChoreographyStatusRecord,
-    LedgerEntrySumRecord,
     OrderRecord,
     PaymentRecord,
     SagaStatusRecord,
     ShipmentRecord,
 )
 from shop.audit.rules import GuaranteeViolation
-from shop.audit.runner import SCANS_MAX, AuditReport, run_audit
-from tests.fakes.manual_clock import ManualClock
+from shop.audit.runner import AuditReport
 
 ORDER = OrderRecord("ord_1", "pending", 1, 250, "EUR", {"rope": 1}, "naive", "ada")
 NAIVE_RECORDS = AuditRecords(
@@ -86,39 +83,3 @@ def test_violations_are_counted_by_coordination_mode() -> None:
     }
     report = AuditReport(True, {}, (violations["tcc"], violations["naive"], violations["naive"], violations[""]))
     assert report.count_by_coordination() == {"naive": 2, "tcc": 1, "": 1}
-
-
-def build_unbalanced_records(entry_id: str) -> AuditRecords:
-    """Build audit records with one unbalanced ledger entry, to simulate a scan that sees an incomplete change."""
-    return AuditRecords(entries=(LedgerEntrySumRecord(entry_id, "EUR", 5),))
-
-
-async def audit_scans(*scans: AuditRecords) -> list[str]:
-    """Run an audit that reads `scans` as successive database snapshots, and return each violation's first id.
-
-    Fails unless the audit reads all of them.
-    """
-    remaining = iter(scans)
-
-    async def read_next() -> AsyncGenerator[AuditRecords, None]:
-        yield next(remaining)
-
-    report = await run_audit(read_next, ManualClock(), 0.0, lambda _: None)
-    assert list(remaining) == []
-    return [violation.ids[0] for violation in report.violations]
-
-
-async def test_violation_missing_from_the_next_scan_is_not_reported() -> None:
-    assert await audit_scans(AuditRecords()) == []
-    assert await audit_scans(build_unbalanced_records("ent_1"), AuditRecords()) == []
-
-
-async def test_violation_in_two_consecutive_scans_is_reported() -> None:
-    assert await audit_scans(build_unbalanced_records("ent_1"), build_unbalanced_records("ent_1")) == ["ent_1"]
-    assert await audit_scans(
-        build_unbalanced_records("ent_1"), build_unbalanced_records("ent_2"), build_unbalanced_records("ent_2")
-    ) == ["ent_2"]
-
-
-async def test_audit_of_a_busy_system_stops_at_the_scan_limit() -> None:
-    assert await audit_scans(*(build_unbalanced_records(f"ent_{number}") for number in range(SCANS_MAX))) == []

@@ -11,12 +11,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dockyard_cli.cli import HELP_SECTIONS, create_app, has_json_flag
-from dockyard_cli.options_and_output import escape_unprintable
-from dockyard_cli.options_and_output import escape_unprintable_json
-from dockyard_cli.options_and_output import exit_codes_help
+from dockyard_cli.options_and_output import (
+    escape_unprintable,
+    escape_unprintable_json,
+    exit_codes_help,
+    print_result,
+    print_stderr,
+)
 from shop.cli.options import format_money
-from dockyard_cli.options_and_output import print_result
-from dockyard_cli.options_and_output import print_stderr
 
 
 @pytest.mark.parametrize(
@@ -98,5 +100,5 @@ def test_help_groups_every_command_by_purpose(
     monkeypatch.setenv("COLUMNS", columns)
     create_app()(["--help"], standalone_mode=False)
     output = capsys.readouterr().out
-    assert re.search(".*".join(HELP_SECTIONS), output, re.DOTALL), output
+    assert re.search(".*".join([*HELP_SECTIONS, "Test and measure"]), output, re.DOTALL), output
     assert "Commands" not in output, "add the new command to HELP_SECTIONS"

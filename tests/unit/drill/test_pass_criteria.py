@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from dockyard_cli.run_without_safeguards import safeguards_without
 from shop.cli.drill import SUMMARIES
 from shop.cli.options import load_plotter
-from dockyard_cli.run_without_safeguards import safeguards_without
 from shop.drill.definition import VIOLATIONS_METRIC
 from shop.drill.registry import DRILLS
 from shop.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit

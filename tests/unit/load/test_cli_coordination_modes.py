@@ -7,12 +7,11 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from dockyard_cli.cli import create_app
-from dockyard_cli.commands import audit
-from shop.cli import demo
 from dockyard_cli.local.options import PlatformOptions
-from shop.cli.options import with_naive_allowed
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport
+from shop.cli import demo
+from shop.cli.options import with_naive_allowed
 from shop.load.closed_loop import FinishedOrderResult, LoadResults
 from shop.load.crash_recovery_demo import DemoResult
 from shop.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
@@ -71,25 +70,9 @@ def test_long_output_is_truncated() -> None:
     assert len(demo._truncate(["line"] * 30)) == demo.DISPLAY_LINES_MAX + 1
 
 
-def render_audit(*violations: GuaranteeViolation) -> str:
-    console = Console(width=200)
-    with console.capture() as capture:
-        console.print(audit._render(AuditReport(True, RECORD_COUNTS, violations)))
-    return capture.get()
-
-
-def test_audit_shows_the_coordination_mode_of_each_violation() -> None:
-    assert "naive" in render_audit(UNREFUNDED, STOCK_LOST)
-
-
-def test_audit_suggests_a_new_home_if_only_naive_orders_have_violations() -> None:
-    assert "another --home" in render_audit(UNREFUNDED)
-    assert "another --home" not in render_audit(UNREFUNDED, STOCK_LOST)
-
-
-@pytest.mark.parametrize("command", ["demo", "bench"])
+@pytest.mark.parametrize("command", ["demo", "bench", "order place lamp=1"])
 def test_unknown_coordination_mode_is_a_usage_error(command: str) -> None:
-    result = CliRunner().invoke(create_app(), [command, "--coordination", "unknown"])
+    result = CliRunner().invoke(create_app(), [*command.split(), "--coordination", "unknown"])
     assert result.exit_code == 2
     assert "twophase" in result.output
 

@@ -10,7 +10,7 @@ from dockyard.runtime.process_liveness import ProcessIdentity
 from dockyard_cli.local import control_requests, state
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.os_user import OsUser, check_reachable, find_blocking_directory
-from dockyard_cli.local.platform_home import ROOT_HOME, PlatformHomeDirectory, default_home
+from dockyard_cli.local.platform_home import ROOT_HOME, PlatformHomeDirectory, homes_directory
 from dockyard_cli.local.process_specs import check_secrets
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
 from tests.unit.local.full_disk_simulation import simulate_full_disk
@@ -29,13 +29,13 @@ def home(tmp_path: Path) -> PlatformHomeDirectory:
 
 
 def test_default_home_for_root_is_under_var_lib() -> None:
-    assert default_home({"XDG_STATE_HOME": "/somewhere"}, uid=0) == ROOT_HOME
+    assert homes_directory({"XDG_STATE_HOME": "/somewhere"}, uid=0) == ROOT_HOME
 
 
 def test_default_home_for_a_user_follows_xdg_state_home() -> None:
-    assert default_home({"XDG_STATE_HOME": "/somewhere"}, uid=1000) == Path("/somewhere/dockyard")
-    assert default_home({}, uid=1000) == Path.home() / ".local/state/dockyard"
-    assert default_home({"XDG_STATE_HOME": "relative"}, uid=1000) == Path.home() / ".local/state/dockyard"
+    assert homes_directory({"XDG_STATE_HOME": "/somewhere"}, uid=1000) == Path("/somewhere/dockyard")
+    assert homes_directory({}, uid=1000) == Path.home() / ".local/state/dockyard"
+    assert homes_directory({"XDG_STATE_HOME": "relative"}, uid=1000) == Path.home() / ".local/state/dockyard"
 
 
 def test_home_with_missing_parent_raises_a_clear_error(tmp_path: Path) -> None:

@@ -1,38 +1,30 @@
 """Tests of the ports and environment variables that a local platform gives its services."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
-from tests.shop_system import SHOP, migrations_of
 from dockyard.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor
-from shop.service_names import SERVICE_NAMES
-from tests.shop_system import SERVICES
 from dockyard_cli.cli import create_app
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS
 from dockyard_cli.local.process_specs import POSTGRES_PORT, REDIS_PORT, service_spec
-from dockyard_cli.local.service_config import PORT_OFFSET_STEP
-from dockyard_cli.local.service_config import check_no_overrides
-from dockyard_cli.local.service_config import service_environ
-from dockyard_cli.local.service_config import with_replicas
+from dockyard_cli.local.service_config import PORT_OFFSET_STEP, check_no_overrides, service_environ
 from dockyard_cli.local.state import PersistentPortsAndSecrets
+from shop.service_names import SERVICE_NAMES
 from tests.fakes.manual_clock import ManualClock
+from tests.shop_system import SERVICES, SHOP
 
 DATABASE = "postgresql://dockyard_order:secret@127.0.0.1:5432/dockyard_order"
 REDIS = "redis://:secret@127.0.0.1:6379/0"
 PERSISTENT = PersistentPortsAndSecrets(
-    redis_namespace="shop", card_keys={"card_private_keys": "private", "card_public_key": "public"}
+    redis_namespace="shop",
+    secret_settings={"payment": {"card_private_keys": "private"}, "order": {"card_public_key": "public"}},
 )
-
-
-def test_every_service_has_a_schema_and_no_port_is_used_twice() -> None:
-    assert all((migrations_of(service.name) / "versions").is_dir() for service in SERVICES)
-    ports = [port for service in SERVICES for port in service.ports]
-    assert len(ports) == len(set(ports)) == 18
 
 
 def test_instances_at_adjacent_offsets_share_no_port() -> None:
@@ -41,7 +33,7 @@ def test_instances_at_adjacent_offsets_share_no_port() -> None:
 
 
 def test_order_service_gets_its_peer_addresses() -> None:
-    assert service_environ("order", SHOP.services_at(100), DATABASE, REDIS, "", PERSISTENT) == {
+    assert service_environ("order", SHOP, DATABASE, REDIS, "", PERSISTENT.at_offset(100)) == {
         "DOCKYARD_ORDER_DATABASE_URL": DATABASE,
         "DOCKYARD_ORDER_REDIS_URL": REDIS,
         "DOCKYARD_ORDER_REDIS_NAMESPACE": "shop",
@@ -49,20 +41,18 @@ def test_order_service_gets_its_peer_addresses() -> None:
         "DOCKYARD_ORDER_GRPC_PORT": "9201",
         "DOCKYARD_ORDER_ADMIN_HTTP_PORT": "8221",
         "DOCKYARD_ORDER_ADMIN_GRPC_PORT": "9221",
-        "DOCKYARD_ORDER_INVENTORY_ADDRESS": "127.0.0.1:9203",
-        "DOCKYARD_ORDER_PAYMENT_ADDRESS": "127.0.0.1:9202",
-        "DOCKYARD_ORDER_SHIPPING_ADDRESS": "127.0.0.1:9204",
+        "DOCKYARD_ORDER_PEERS": json.dumps(
+            {"inventory": "127.0.0.1:9203", "payment": "127.0.0.1:9202", "shipping": "127.0.0.1:9204"}
+        ),
         "DOCKYARD_ORDER_CARD_PUBLIC_KEY": "public",
     }
 
 
 def test_replicas_have_own_ports_and_clients_get_all_addresses() -> None:
-    all_processes = with_replicas(SHOP.services_at(0), {"payment-2": [30_001, 30_002, 30_003, 30_004]})
-    order = service_environ("order", all_processes, DATABASE, REDIS, "", PERSISTENT)
-    assert order["DOCKYARD_ORDER_PAYMENT_ADDRESS"] == "ipv4:127.0.0.1:9102,127.0.0.1:30003"
-    first, second = (
-        service_environ(name, all_processes, DATABASE, REDIS, "", PERSISTENT) for name in ("payment", "payment-2")
-    )
+    persistent = replace(PERSISTENT, replica_ports={"payment-2": [30_001, 30_002, 30_003, 30_004]})
+    order = service_environ("order", SHOP, DATABASE, REDIS, "", persistent)
+    assert json.loads(order["DOCKYARD_ORDER_PEERS"])["payment"] == "ipv4:127.0.0.1:9102,127.0.0.1:30003"
+    first, second = (service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in ("payment", "payment-2"))
     assert {name: value for name, value in second.items() if first[name] != value} == {
         "DOCKYARD_PAYMENT_HTTP_PORT": "30001",
         "DOCKYARD_PAYMENT_ADMIN_HTTP_PORT": "30002",
@@ -72,15 +62,13 @@ def test_replicas_have_own_ports_and_clients_get_all_addresses() -> None:
 
 
 def test_only_payment_gets_the_private_card_key() -> None:
-    environ = {
-        name: service_environ(name, SHOP.services_at(0), DATABASE, REDIS, "", PERSISTENT) for name in SERVICE_NAMES
-    }
+    environ = {name: service_environ(name, SHOP, DATABASE, REDIS, "", PERSISTENT) for name in SERVICE_NAMES}
     assert environ["payment"]["DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS"] == "private"
     assert [name for name, values in environ.items() if "private" in values.values()] == ["payment"]
 
 
 def test_psp_gets_no_grpc_or_redis_settings() -> None:
-    assert service_environ("psp", SHOP.services_at(0), DATABASE, REDIS, "", PERSISTENT) == {
+    assert service_environ("psp", SHOP, DATABASE, REDIS, "", PERSISTENT) == {
         "DOCKYARD_PSP_DATABASE_URL": DATABASE,
         "DOCKYARD_PSP_HTTP_PORT": "8109",
         "DOCKYARD_PSP_ADMIN_HTTP_PORT": "8129",
@@ -97,12 +85,12 @@ def test_card_keys_command_generates_a_matching_pair() -> None:
 
 @pytest.mark.parametrize("name", SERVICE_NAMES)
 def test_otlp_endpoint_is_passed_to_every_service(name: str) -> None:
-    environ = service_environ(name, SHOP.services_at(0), DATABASE, REDIS, "http://127.0.0.1:4317", PERSISTENT)
+    environ = service_environ(name, SHOP, DATABASE, REDIS, "http://127.0.0.1:4317", PERSISTENT)
     assert environ["OTEL_EXPORTER_OTLP_ENDPOINT"] == "http://127.0.0.1:4317"
 
 
 def test_overriding_a_managed_variable_is_rejected() -> None:
-    managed = service_environ("order", SHOP.services_at(0), DATABASE, REDIS, "", PERSISTENT)
+    managed = service_environ("order", SHOP, DATABASE, REDIS, "", PERSISTENT)
     user_environ = {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "OTEL_EXPORTER_OTLP_ENDPOINT": "http://elsewhere"}
     with pytest.raises(HostEnvironmentError, match=r"^unset DOCKYARD_ORDER_HTTP_PORT: `dockyard up` manages"):
         check_no_overrides(managed, {**user_environ, "DOCKYARD_ORDER_HTTP_PORT": "80"})

@@ -1,0 +1,139 @@
+"""The invariants on the framework's own tables, which exist in every service's database."""
+
+from collections.abc import AsyncIterator
+
+from sqlalchemy import text
+
+from dockyard.audit.databases import Databases
+from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
+
+# Both limits leave a wide margin. A saga logs its progress after seconds, even while it retries a step. A participant
+# asks the coordinator about an expired hold within a second, and about a prepared transaction after 30 seconds.
+SAGA_IDLE_SECONDS_MAX = 600
+UNRESOLVED_SECONDS_MAX = 60
+
+COUNT_SAGAS = text("SELECT count(*) FROM sagas")
+SELECT_UNFINISHED_SAGAS = text(
+    """
+    SELECT saga_id, status, parked_reason, extract(epoch FROM now() - updated_at) AS idle_seconds
+      FROM sagas WHERE status <> 'ended'
+    """
+)
+SELECT_HOLDS = text(
+    """
+    SELECT transaction_id, step, extract(epoch FROM now() - expires_at) AS overdue_seconds
+      FROM holds WHERE mode = 'reserve'
+    """
+)
+SELECT_PREPARED = text(
+    """
+    SELECT gid, extract(epoch FROM now() - prepared) AS age_seconds
+      FROM pg_prepared_xacts WHERE database = current_database()
+    """
+)
+# A message behind a dead letter is not in flight, because it waits for an operator.
+COUNT_WAITING_MESSAGES = text(
+    """
+    SELECT (SELECT count(*) FROM outbox WHERE number IS NULL)
+         + (SELECT count(*) FROM deferred_messages WHERE (consumer_group, subject) NOT IN (
+                SELECT consumer_group, subject FROM deferred_messages WHERE parked))
+    """
+)
+SELECT_PUBLISHED = text("SELECT stream, last_number FROM outbox_streams")
+SELECT_CONSUMED = text("SELECT stream, number FROM inbox")
+COUNT_LAGGING_PROJECTIONS = text("SELECT count(*) FROM projections WHERE sequence < (SELECT max(sequence) FROM events)")
+SELECT_QUARANTINED = text("SELECT projection, stream_id, reason FROM quarantined_streams")
+SELECT_DEAD_LETTERS = text(
+    """
+    SELECT consumer_group, subject, count(*) AS blocked, (array_agg(error ORDER BY message_id))[1] AS error
+      FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
+    """
+)
+SELECT_FORCED_ACTIONS = text(
+    "SELECT transaction_id, action_type, operator, justification FROM operator_actions WHERE forced AND NOT rejected"
+)
+
+
+@invariant
+async def sagas_finish(db: Databases) -> AsyncIterator[Finding]:
+    """Check that every saga has ended, is making progress, or is parked for an operator."""
+    for service, session in db.items():
+        for saga in await session.execute(SELECT_UNFINISHED_SAGAS):
+            if saga.status == "parked":
+                yield AuditWarning("parked", (saga.saga_id,), f"{service}: {saga.parked_reason}")
+            elif saga.idle_seconds > SAGA_IDLE_SECONDS_MAX:
+                yield Violation(saga.saga_id, f"{saga.status} in {service}, idle for {saga.idle_seconds:.0f} s")
+            else:
+                yield InFlight(f"sagas in {service}", 1)
+    yield Checked({"sagas": sum([await session.scalar(COUNT_SAGAS) for session in db.values()])})
+
+
+@invariant
+async def holds_are_resolved(db: Databases) -> AsyncIterator[Finding]:
+    """Check that every TCC hold is confirmed or cancelled soon after it expires."""
+    for service, session in db.items():
+        for hold in await session.execute(SELECT_HOLDS):
+            if hold.overdue_seconds > UNRESOLVED_SECONDS_MAX:
+                message = f"{hold.step} is still held in {service}, {hold.overdue_seconds:.0f} s after it expired"
+                yield Violation(hold.transaction_id, message)
+            else:
+                yield InFlight(f"holds in {service}", 1)
+
+
+@invariant
+async def prepared_transactions_are_resolved(db: Databases) -> AsyncIterator[Finding]:
+    """Check that no prepared transaction keeps its locks for long."""
+    for service, session in db.items():
+        for prepared in await session.execute(SELECT_PREPARED):
+            if prepared.age_seconds > UNRESOLVED_SECONDS_MAX:
+                yield Violation(prepared.gid, f"prepared in {service} for {prepared.age_seconds:.0f} s")
+            else:
+                yield InFlight(f"prepared transactions in {service}", 1)
+
+
+@invariant
+async def messages_are_consumed(db: Databases) -> AsyncIterator[Finding]:
+    """Wait until every message is published, and read by each subscriber that has ever run."""
+    published = {stream: last for session in db.values() for stream, last in await session.execute(SELECT_PUBLISHED)}
+    for service, session in db.items():
+        offsets = await session.execute(SELECT_CONSUMED)
+        unread = sum(max(0, published.get(stream, 0) - number) for stream, number in offsets)
+        yield InFlight(f"messages in {service}", unread + await session.scalar(COUNT_WAITING_MESSAGES))
+
+
+@invariant
+async def projections_are_current(db: Databases) -> AsyncIterator[Finding]:
+    """Wait until every projection has reached the newest event, and warn about the streams that one has skipped."""
+    for service, session in db.items():
+        yield InFlight(f"lagging projections in {service}", await session.scalar(COUNT_LAGGING_PROJECTIONS))
+        for projection, stream_id, reason in await session.execute(SELECT_QUARANTINED):
+            yield AuditWarning("quarantined", (stream_id,), f"{service}: not applied to {projection}: {reason}")
+
+
+@invariant
+async def operator_warnings(db: Databases) -> AsyncIterator[Finding]:
+    """Warn about dead letters and about actions that an operator has forced, since both may explain violations.
+
+    This invariant is built in. Pass it to `audit` only together with `builtin=False`.
+    """
+    counts = {"dead_letters": 0, "forced_actions": 0}
+    for service, session in db.items():
+        for key in await session.execute(SELECT_DEAD_LETTERS):
+            counts["dead_letters"] += key.blocked
+            message = f"{service}: {key.blocked} blocked in consumer group {key.consumer_group}: {key.error}"
+            yield AuditWarning("dead-letters", (key.subject,), message)
+        for action in await session.execute(SELECT_FORCED_ACTIONS):
+            counts["forced_actions"] += 1
+            message = f"{action.operator} forced `{action.action_type}` against the services' records"
+            yield AuditWarning("forced-action", (action.transaction_id,), f"{message}: {action.justification}")
+    yield Checked(counts)
+
+
+BUILTIN_INVARIANTS = (
+    sagas_finish,
+    holds_are_resolved,
+    prepared_transactions_are_resolved,
+    messages_are_consumed,
+    projections_are_current,
+    operator_warnings,
+)

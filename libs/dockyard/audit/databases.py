@@ -1,0 +1,67 @@
+"""Read-only snapshots of the services' databases."""
+
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+
+from sqlalchemy import NullPool
+from sqlalchemy.exc import DBAPIError
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+from dockyard.db import postgres
+from dockyard.errors import UnavailableError
+
+
+class Databases(Mapping[str, AsyncSession]):
+    """One read-only SQLAlchemy session for each service, by service name.
+
+    All queries of one session see the same snapshot. The snapshots of two services are taken at slightly different
+    times, so the audit reports a violation only if the next scan finds it too.
+
+    Attributes:
+        urls: The databases' URLs by service name, for an invariant that opens its own connections.
+    """
+
+    def __init__(self, sessions: Mapping[str, AsyncSession], urls: Mapping[str, str]) -> None:
+        self._sessions = sessions
+        self.urls = urls
+
+    def __getitem__(self, service: str) -> AsyncSession:
+        if service not in self._sessions:
+            raise KeyError(f"there is no service named {service}: choose from {', '.join(self)}")
+        return self._sessions[service]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._sessions)
+
+    def __len__(self) -> int:
+        return len(self._sessions)
+
+
+@asynccontextmanager
+async def open_databases(urls: Mapping[str, str]) -> AsyncIterator[Databases]:
+    """Connect to each service's database for the duration of the block.
+
+    Raises:
+        UnavailableError: If a database is unreachable.
+    """
+    async with AsyncExitStack() as stack:
+        sessions = {name: await stack.enter_async_context(_open_session(name, url)) for name, url in urls.items()}
+        yield Databases(sessions, urls)
+
+
+@asynccontextmanager
+async def _open_session(service: str, url: str) -> AsyncIterator[AsyncSession]:
+    engine = create_async_engine(
+        "postgresql+asyncpg://",
+        async_creator=lambda: postgres.connect(url),
+        poolclass=NullPool,
+        isolation_level="REPEATABLE READ",
+        execution_options={"postgresql_readonly": True},
+    )
+    async with AsyncSession(engine) as session:
+        try:
+            await session.connection()
+        except (DBAPIError, *postgres.CONNECT_ERRORS) as error:
+            reason = postgres.describe_connect_error(getattr(error, "orig", error))
+            raise UnavailableError(f"cannot read the {service} database ({reason}): run `dockyard status`") from error
+        yield session

@@ -1,0 +1,40 @@
+"""The `dockyard migration create` command, which generates a service's next schema migration."""
+
+import os
+import subprocess
+import sys
+from typing import Annotated
+
+import typer
+
+from dockyard_cli.options_and_output import exit_codes_help, print_stderr
+from dockyard_cli.system import System
+
+
+def register(app: typer.Typer) -> None:
+    migrations = typer.Typer(help="Generate a service's database migration.", no_args_is_help=True)
+    migrations.command(epilog=exit_codes_help())(create)
+    app.add_typer(migrations, name="migration")
+
+
+def create(
+    service: Annotated[str, typer.Argument(help="Name of the service.")],
+    message: Annotated[str, typer.Argument(help='What the migration does, such as "add rooms".')],
+) -> None:
+    """Write the migration from a service's existing migrations to its SQLAlchemy models.
+
+    Uses Alembic's autogenerate on a temporary database, so no platform needs to be running. Review the new file.
+    `dockyard up` and `dockyard restart` apply it.
+    """
+    from dockyard_cli.local.options import PlatformOptions
+    from dockyard_cli.local.temp_platform import temporary_platform
+
+    system = System.find()
+    if service not in system.services:
+        raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
+    options = PlatformOptions(services=(service,), provision_only=True, system=system)
+    print_stderr("starting a temporary database")
+    with temporary_platform(options) as platform:
+        command = [sys.executable, "-P", "-m", "dockyard", system.services[service].package, "revision", message]
+        code = subprocess.call(command, env=os.environ | platform.environment(service))
+    raise typer.Exit(code)
