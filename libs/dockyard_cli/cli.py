@@ -14,7 +14,7 @@ from itertools import groupby
 from typing import Annotated, Any, ClassVar
 
 import typer
-from typer.core import TyperCommand, TyperGroup
+from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from dockyard.errors import DockyardError, InvalidRequestError
 from dockyard_cli import commands
@@ -53,10 +53,26 @@ class NarrowTerminalHelpCommand(TyperCommand):
             self.rich_markup_mode = None
         # Rich keeps a docstring's line breaks, so join the lines of each paragraph and let Rich wrap them.
         self.help = re.sub(r"(?<=\S)\n(?=\S)", " ", self.help or "")
+        _hide_flag_types(self.get_params(ctx))
         super().format_help(ctx, formatter)
 
 
-class SectionedHelpGroup(TyperGroup):
+class SubcommandHelpGroup(TyperGroup):
+    """A Typer group class for commands with subcommands, such as `dockyard tx`."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        _hide_flag_types(self.get_params(ctx))
+        super().format_help(ctx, formatter)
+
+
+def _hide_flag_types(parameters: Sequence[object]) -> None:
+    """Remove the `<bool>` that Typer prints next to a flag, which suggests that the flag takes a value."""
+    for parameter in parameters:
+        if isinstance(parameter, TyperOption) and parameter.is_flag:
+            parameter.metavar = ""
+
+
+class SectionedHelpGroup(SubcommandHelpGroup):
     """The CLI's top-level command group, whose `--help` lists the commands under headings such as "Inspect"."""
 
     sections: ClassVar[Mapping[str, Sequence[str]]] = HELP_SECTIONS
@@ -108,6 +124,8 @@ def create_app() -> typer.Typer:
         import_module(f"{commands.__name__}.{module.name}").register(app)
     for register in plugin.commands:
         register(app)
+    for group in app.registered_groups:
+        group.cls = SubcommandHelpGroup
     for command in _iter_commands(app):
         command.epilog = command.epilog or exit_codes_help()
         command.cls = NarrowTerminalHelpCommand

@@ -93,6 +93,15 @@ def test_help_is_not_truncated_on_a_narrow_terminal(
         assert re.findall(r"\S*\w…", output) == [], output
 
 
+@pytest.mark.parametrize("command", [[], ["up"], ["tx"], ["order", "place"]])
+def test_help_shows_no_type_for_flags(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], command: list[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "120")
+    create_app()([*command, "--help"], standalone_mode=False)
+    assert "<bool>" not in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("columns", ["60", "120"])
 def test_help_groups_every_command_by_purpose(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], columns: str
