@@ -17,6 +17,7 @@ from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_host_port,
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.platform import ServiceAddress
+from dockyard_cli.system import System
 
 T = TypeVar("T")
 
@@ -108,7 +109,7 @@ def audit_database_urls(platform: PlatformEndpoints) -> Mapping[str, str]:
     """
     if not platform.database_urls:
         raise HostEnvironmentError("the target file lists no databases: add `database_urls` to run the audit")
-    for name in platform.addresses:
+    for name in System.find().services:
         if name not in platform.database_urls:
             raise HostEnvironmentError(f"the target file has no database URL for {name}: add it to `database_urls`")
         if not is_parseable_url(platform.database_urls[name]):

@@ -14,7 +14,7 @@ import yaml
 from dockyard.runtime.settings import load_settings
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
 from tests.e2e.test_readme import quick_start_commands
-from tests.shop_system import SERVICES
+from tests.shop_system import SERVICES, SHOP
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]
@@ -276,8 +276,8 @@ def expected_edges() -> set[NetworkConnection]:
     edges |= {(name, "jaeger", 4317) for name in SERVICE_NAMES}
     edges |= {("seed", name, ports[name].http_port) for name in MESSAGING_SERVICES}
     for service in SERVICES:
-        for peer, by_grpc in (service.peers or {}).values():
-            edges.add((service.name, peer, ports[peer].grpc_port if by_grpc else ports[peer].http_port))
+        edges |= {(service.name, peer, ports[peer].grpc_port) for peer in SHOP.grpc_peers(service.name)}
+        edges |= {(service.name, peer, ports[peer].http_port) for peer in service.http_peers}
     return edges
 
 

@@ -4,9 +4,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from sqlalchemy.exc import DBAPIError
+
 from dockyard.audit.builtin_invariants import BUILTIN_INVARIANTS
 from dockyard.audit.databases import open_databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Invariant, Violation
+from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import Clock, SystemClock
 
 # The delay between scans starts short, for tests, and doubles, because a scan can be expensive.
@@ -85,7 +88,7 @@ async def audit(
         clock: Measures the wait. Defaults to the system clock.
 
     Raises:
-        UnavailableError: If a database is unreachable.
+        UnavailableError: If a database is unreachable, or a query fails.
     """
     clock = clock or SystemClock()
     invariants = [*invariants, *(BUILTIN_INVARIANTS if builtin else ())]
@@ -113,7 +116,7 @@ async def wait_until_settled(database_urls: Mapping[str, str], timeout_seconds: 
 
     Raises:
         TimeoutError: If work is still in flight after the timeout. The message says which.
-        UnavailableError: If a database is unreachable.
+        UnavailableError: If a database is unreachable, or a query fails.
     """
     clock = SystemClock()
     deadline = clock.monotonic() + timeout_seconds
@@ -144,8 +147,11 @@ async def _scan(urls: Mapping[str, str], invariants: Sequence[Invariant]) -> _Sc
     scan = _Scan()
     async with open_databases(urls) as databases:
         for invariant in invariants:
-            async for finding in invariant.check(databases):
-                scan.add(finding, invariant.name)
+            try:
+                async for finding in invariant.check(databases):
+                    scan.add(finding, invariant.name)
+            except DBAPIError as error:
+                raise UnavailableError(f"a query of the invariant {invariant.name} failed: {error.orig}") from error
     return scan
 
 

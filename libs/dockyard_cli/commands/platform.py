@@ -289,9 +289,8 @@ def restart(
             f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(system.services)}"
         )
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
-    names = (
-        which or [name for group in system.callers_first() for name in group if name in platform.database_urls][::-1]
-    )
+    callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
+    names = which or callers_first[::-1]
     asyncio.run(migrate_all(system, {name: platform.database_urls[name] for name in names}, _print_progress))
     pids = {}
     states = platform.state.running

@@ -110,10 +110,9 @@ def test_restart_replaces_killed_services_and_skips_stopped_ones(
     assert full_platform.rolling_restart("shipping") == full_platform.pid("shipping")
 
 
-def test_one_time_variable_reaches_only_the_next_process(full_platform: LocalPlatform) -> None:
-    name, variable = "psp", "DOCKYARD_PSP_LOG_LEVEL"
-    full_platform.restart(name, environ_once={variable: "WARNING"})
-    assert read_environ(full_platform.pid(name))[variable] == "WARNING"
+def test_failpoint_is_armed_only_in_the_next_process(full_platform: LocalPlatform) -> None:
+    name, variable = "psp", "DOCKYARD_PSP_FAILPOINT"
+    assert read_environ(full_platform.restart(name, failpoint="never.reached"))[variable] == "never.reached"
     killed = full_platform.kill(name)
     assert variable not in read_environ(full_platform.wait_ready(name, not_pid=killed))
 

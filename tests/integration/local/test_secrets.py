@@ -45,7 +45,7 @@ def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Pa
     SecretsDirectory(directory, SHOP).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
     rewrite(directory / "postgres" / "admin_url", administrator.url)
     for path in (*directory.glob("*/database_url"), directory / "tools" / "target.json"):
-        rewrite(path, path.read_text().replace("dockyard_", NAME_PREFIX))
+        rewrite(path, path.read_text().replace("shop_", NAME_PREFIX).replace("dockyard_", NAME_PREFIX))
     owners = [url.read_text() for url in directory.glob("*/database_url")]
     yield directory
     administrator.run_sync(administrator.drop_with_roles([*owners, *target_database_urls(directory).values()]))
@@ -170,7 +170,7 @@ def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
     secrets, servers = SecretsDirectory(tmp_path, SHOP), SERVERS
     secrets.generate(servers)
     (tmp_path / "order" / "card_public_key").unlink()
-    with pytest.raises(HostEnvironmentError, match="other key of the pair is missing"):
+    with pytest.raises(HostEnvironmentError, match="which belongs to it, is missing"):
         secrets.generate(servers)
 
 

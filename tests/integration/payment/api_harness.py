@@ -35,11 +35,12 @@ async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> Asy
     The batch response timeout defaults to 10 seconds, so that a busy machine still returns final results.
     """
     overrides = {"batch_response_timeout_seconds": 10.0, **settings}
+    peers = {"psp": psp_url, **settings.pop("peers", {})}
     payment_settings = PaymentSettings(
         database_url=database_url,
         http_port=1,
         admin_http_port=1,
-        peers={"psp": psp_url, **settings.pop("peers", {})},
+        peers=peers,
         card_private_keys=PRIVATE_KEY,
         **overrides,
     )

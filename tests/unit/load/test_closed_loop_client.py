@@ -110,7 +110,7 @@ async def test_retries_are_limited_by_time_and_not_by_count(
 
 async def test_naive_not_allowed_error_suggests_allow_naive() -> None:
     async with stub_order_service(lambda _: (400, {"code": "naive-not-allowed"})) as port:
-        with pytest.raises(InvalidRequestError, match="dockyard up --set order.allow_naive=true"):
+        with pytest.raises(InvalidRequestError, match=r"dockyard up --set order\.allow_naive=true"):
             await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, ManualClock())
 
 
