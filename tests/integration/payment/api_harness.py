@@ -35,7 +35,8 @@ async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> Asy
     The batch response timeout defaults to 10 seconds, so that a busy machine still returns final results.
     """
     overrides = {"batch_response_timeout_seconds": 10.0, **settings}
-    peers = {"psp": psp_url, **settings.pop("peers", {})}
+    peers = {"psp": psp_url, **settings.get("peers", {})}
+    overrides.pop("peers", None)
     payment_settings = PaymentSettings(
         database_url=database_url,
         http_port=1,
