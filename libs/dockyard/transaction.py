@@ -1,8 +1,9 @@
 """The transaction that every handler receives."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from datetime import datetime
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
@@ -16,6 +17,17 @@ from dockyard.participant.barrier import ExecutionMode
 from dockyard.telemetry.tracing import current_traceparent
 
 A = TypeVar("A", bound=Aggregate)
+ItemT = TypeVar("ItemT")
+
+
+@dataclass(frozen=True, slots=True)
+class _ConnectionWriter:
+    """An application's writer, adapted to the unit of work. Adapters of the same function are equal."""
+
+    write: Callable[[Connection, list[Any]], Awaitable[None]]
+
+    async def __call__(self, unit: UnitOfWork, items: list[Any]) -> None:
+        await self.write(unit.connection, items)
 
 
 class Transaction:
@@ -112,6 +124,16 @@ class Transaction:
             UnavailableError: If this replica cannot read its events.
         """
         return await tracking.load(self, cls, aggregate_id, expected_version)
+
+    def defer(self, writer: Callable[[Connection, list[ItemT]], Awaitable[None]], item: ItemT) -> None:
+        """Buffer a write, so that one statement serves all handlers that share the database transaction.
+
+        Args:
+            writer: A module-level function. Before the commit, it receives the connection and its buffered items, in
+                order. Until then, queries do not see the write.
+            item: The data for one write.
+        """
+        self.unit.defer(_ConnectionWriter(writer), item)
 
     def after_commit(self, callback: Callable[[], object]) -> None:
         """Call `callback` once the transaction has committed. A crash can prevent the call, so use it for hints."""

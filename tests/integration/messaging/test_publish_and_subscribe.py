@@ -11,7 +11,9 @@ from pydantic import BaseModel
 from sqlalchemy import text
 
 from dockyard import RejectedError, Service, ServiceSettings, Topic, Transaction
+from dockyard.db import Connection
 from dockyard.telemetry.tracing import current_traceparent, parse_trace_id, restore_context, use_context
+from tests.event_delivery import deliver
 from tests.integration.messaging.conftest import ServiceFactory
 from tests.waiting import until
 
@@ -146,3 +148,18 @@ async def test_publishing_reports_what_is_undeclared(system: System) -> None:
             tx.publish(TRIPS, "confirmed", key="a")
         with pytest.raises(ValueError, match="needs a key"):
             tx.publish(TRIPS, TripConfirmed(number=1))
+
+
+async def test_deferred_writes_of_a_batch_reach_their_writer_together(system: System) -> None:
+    calls = []
+
+    async def write(connection: Connection, numbers: list[int]) -> None:
+        calls.append(numbers)
+
+    @system.hotels.subscribe(TRIPS, TripConfirmed)
+    async def handle(tx: Transaction, event: TripConfirmed) -> None:
+        tx.defer(write, event.number)
+
+    async with system.running():
+        await deliver(system.hotels, TRIPS, ("a", TripConfirmed(number=1)), ("b", TripConfirmed(number=2)))
+    assert calls == [[1, 2]]
