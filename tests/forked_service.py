@@ -13,7 +13,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
 from http.client import HTTPConnection, HTTPException
-from importlib import import_module
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -73,12 +72,10 @@ def _serve(
     descriptor = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(descriptor, 1)
     os.dup2(descriptor, 2)
-    main = import_module(f"{service}.main")
+    definition = serve.load_definition(service)
     set_clock_ahead(clock_offset_seconds)
     threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
-    sys.exit(
-        run_without_safeguards.main(service, disabled_feature) if disabled_feature else serve.main(main.PROCESS, [])
-    )
+    sys.exit(run_without_safeguards.main(service, disabled_feature) if disabled_feature else serve.main(definition, []))
 
 
 def is_ready(url: str) -> bool:

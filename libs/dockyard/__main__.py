@@ -1,7 +1,6 @@
 """The entry point of a service process: `python -m dockyard PACKAGE [migrate | revision MESSAGE]`."""
 
 import sys
-from importlib import import_module
 from importlib.util import find_spec
 
 from dockyard.service import serve
@@ -13,8 +12,7 @@ def main() -> int:
     if not package.isidentifier() or find_spec(package) is None or find_spec(f"{package}.main") is None:
         sys.stderr.write("usage: python -m dockyard PACKAGE [migrate | revision MESSAGE] (it runs PACKAGE.main)\n")
         return 2
-    module = import_module(f"{package}.main")
-    return serve.main(module.service.process if hasattr(module, "service") else module.PROCESS, sys.argv[2:])
+    return serve.main(serve.load_definition(package), sys.argv[2:])
 
 
 if __name__ == "__main__":

@@ -9,7 +9,6 @@ import sys
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from importlib import import_module
 from typing import Any
 
 from dockyard.messaging.event_envelopes import DeliveredEvent
@@ -119,8 +118,8 @@ def safeguards_without(names: str) -> SafeguardFactories:
 
 def main(service: str, names: str) -> int:
     """Run a service with the safeguards in `names`, such as its circuit breaker, disabled. Return its exit code."""
-    process = import_module(f"{service}.main").PROCESS
-    build = partial(process.build, safeguards=safeguards_without(names))
+    process = serve.load_definition(service)
+    build = partial(process.build, safeguards=safeguards_without(names))  # type: ignore[call-arg]
     print(f"{service} runs without these safeguards: {names}", file=sys.stderr)
     return serve.main(replace(process, build=build), [])
 

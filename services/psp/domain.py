@@ -140,7 +140,7 @@ def _choose_failure(key: str, previous_attempts: int) -> SimulatedBehaviour:
 
 def charge_outcome(request: ChargeRequest, stored: Charge) -> Charge | DockyardError:
     """Return the charge stored under a request's idempotency key, or an error if it differs or was voided."""
-    if not _matches_charge(request, stored):
+    if not matches_charge(request, stored):
         return IdempotencyKeyReusedError("this Idempotency-Key was used for a different charge; use a new key")
     if stored.status is ChargeStatus.VOIDED:
         return RejectedError("this charge was voided", code="charge-voided")
@@ -151,12 +151,12 @@ def charge_outcome(request: ChargeRequest, stored: Charge) -> Charge | DockyardE
 
 def reversal_outcome(request: VoidByKeyRequest, stored: Charge) -> Charge | DockyardError:
     """Return the charge for a request to void it by key, or an error if it does not match or was captured."""
-    if not _matches_charge(request, stored):
+    if not matches_charge(request, stored):
         return IdempotencyKeyReusedError("this key belongs to a charge with a different reference, amount or currency")
     return capture_or_void_outcome(CaptureOrVoidRequest(stored.charge_id, ChargeStatus.VOIDED), stored)
 
 
-def _matches_charge(request: ChargeRequest | VoidByKeyRequest, stored: Charge) -> bool:
+def matches_charge(request: ChargeRequest | VoidByKeyRequest, stored: Charge) -> bool:
     requested = request.reference, request.amount_minor, request.currency
     return requested == (stored.reference, stored.amount_minor, stored.currency)
 
@@ -168,6 +168,10 @@ def capture_or_void_outcome(request: CaptureOrVoidRequest, stored: Charge | None
     if stored.status is not request.status:
         return RejectedError(f"this charge was {stored.status}", code=f"charge-{stored.status}")
     return stored
+
+
+def can_refund(charge: Charge, amount_minor: int) -> bool:
+    return charge.status is ChargeStatus.CAPTURED and charge.refunded_minor + amount_minor <= charge.amount_minor
 
 
 def refund_outcome(request: RefundRequest, stored: Refund | None, charge_exists: bool) -> Refund | DockyardError:

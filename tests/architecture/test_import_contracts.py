@@ -28,7 +28,11 @@ VIOLATIONS = {
         ("dockyard.saga.injected", "order.main"),
         ("dockyard_cli.injected", "psp.main"),
     ],
-    "public-api-only": [],
+    "public-api-only": [
+        ("psp.injected", "dockyard.saga.executor"),
+        ("psp.injected", "dockyard.transaction"),
+        ("psp.injected", "dockyard.core.context"),
+    ],
     "independent-services": [
         *((f"{importer}.injected", f"{other}.main") for importer, other in pairwise([*SERVICES, SERVICES[0]])),
         ("shop.injected", "order.main"),

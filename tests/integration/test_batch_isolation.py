@@ -4,24 +4,19 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import IdGenerator, SystemClock
 from inventory.handlers import DEDUCT_STOCK
 from order.domain import TCC, OrderLine, PlaceOrder
 from order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
 from payment.commands import BeginCharge, SettleCharge, build_charge_command
 from payment.domain import ChargeApproval
-from psp.adapters.postgres import PostgresChargeRepository
-from psp.domain import ChargeRequest
 from shipping.handlers import BOOK_SHIPMENT
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory import harness as inventory_harness
 from tests.integration.order import harness as order_harness
 from tests.integration.payment import harness as payment_harness
-from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.integration.shipping import harness
 from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 
@@ -124,14 +119,3 @@ async def test_poison_item_does_not_fail_an_order_batch(make_database: DatabaseF
             # PostgreSQL cannot store a NUL character, and the error fails the whole statement.
             lambda name, error: RequestOrderCancellation("0-0", "\0", name, b"", order_harness.NOON),
         )
-
-
-async def test_poison_item_does_not_fail_a_provider_batch(make_database: DatabaseFactory) -> None:
-    database = Database.open(await make_database("psp", PSP_MIGRATIONS), 2, "test")
-    store = PostgresChargeRepository(database, IdGenerator(SystemClock()))
-    await assert_poison_is_isolated(
-        Batcher("test", store.charge, key=lambda request: request.key).submit,
-        lambda name: ChargeRequest(name, name, 100, "EUR", "tok_ok"),
-        lambda name, error: PoisonItem(error, key=name),
-    )
-    await database.close()

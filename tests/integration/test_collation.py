@@ -12,14 +12,13 @@ import pytest
 from dockyard.db.database import Database
 from dockyard.eventsourcing.projector import Projector
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
-from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.runtime.clock import SystemClock
 from dockyard.saga.postgres_log import PostgresSagaLog
 from inventory.adapters.queries import PostgresInventoryQueries
 from order.adapters import order_projection
 from order.adapters.admin_queries import PostgresAdminQueries
 from order.adapters.queries import PostgresOrderQueries
 from order.saga import INPUT_TYPES, SAGAS
-from psp.adapters.postgres import PostgresChargeRepository
 from shipping.adapters.queries import PostgresShippingQueries
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
@@ -43,12 +42,6 @@ ROWS = {
     ),
     "inventory": ("INSERT INTO products VALUES ($1, 'Lamp', 1, 'EUR', 0, 0, 0, 0, 1)",),
     "shipping": ("INSERT INTO carriers VALUES ($1, 'Gull Post')",),
-    "psp": (
-        """
-        INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
-        VALUES ($1, $1, 'r', 1, 'EUR', true, 'captured')
-        """,
-    ),
 }
 
 PageFetcher = Callable[[str], Awaitable[tuple[list[str], str]]]
@@ -126,17 +119,6 @@ async def test_carriers_are_paged_by_id(make_database: DatabaseFactory) -> None:
             return [carrier_id for carrier_id, _, _ in result], next_token
 
         assert await fetch_all_pages(carriers) == sorted(IDS)
-
-
-async def test_charges_are_paged_by_id(make_database: DatabaseFactory) -> None:
-    async with seeded_database(make_database, "psp") as database:
-        store = PostgresChargeRepository(database, IdGenerator(SystemClock()))
-
-        async def charges(after: str) -> tuple[list[str], str]:
-            result, next_token = await store.list_charges("", after, PAGE_SIZE)
-            return [item.charge_id for item in result], next_token
-
-        assert await fetch_all_pages(charges) == sorted(IDS)
 
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)

@@ -15,7 +15,7 @@ from dockyard.runtime.settings import ServiceSettings
 from inventory.config import InventorySettings
 from order.config import OrderSettings
 from payment.config import PaymentSettings
-from psp.config import PspSettings
+from psp.service import PspSettings
 from shipping.config import ShippingSettings
 
 ROOT = Path(__file__).parents[2]

@@ -17,8 +17,9 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
+from importlib import import_module
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import grpc
 import uvloop
@@ -39,7 +40,7 @@ from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 from dockyard.telemetry.tracing import UNTRACED, use_context
 
-__all__ = ["BackgroundTask", "ServiceComponents", "ServiceDefinition", "main"]
+__all__ = ["BackgroundTask", "ServiceComponents", "ServiceDefinition", "load_definition", "main"]
 
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
@@ -117,6 +118,13 @@ class ServiceDefinition(Generic[S]):
         spec = getattr(sys.modules["__main__"], "__spec__", None)
         if spec is not None and spec.name == f"{self.name}.main":
             sys.exit(f"start {self.name} with `python -m dockyard {self.name} [migrate]`")
+
+
+def load_definition(package: str) -> ServiceDefinition[Any]:
+    """Import the module `main` of a package, and return the definition of the service that it declares."""
+    module = import_module(f"{package}.main")
+    definition: ServiceDefinition[Any] = module.service.process if hasattr(module, "service") else module.PROCESS
+    return definition
 
 
 def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:

@@ -2,26 +2,24 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import httpx
 
-import psp
-from psp.config import PspSettings
-from psp.main import build
+from dockyard.runtime import Clock
+from psp.main import service
+from psp.service import MIGRATIONS, PspSettings
 from tests.integration.edge.servers import serve_http
 
-MIGRATIONS = Path(psp.__path__[0]) / "migrations"
+__all__ = ["MIGRATIONS", "serve_psp"]
 
 
 @asynccontextmanager
-async def serve_psp(database_url: str, slow_delay_seconds: float = 0.0) -> AsyncIterator[httpx.AsyncClient]:
+async def serve_psp(
+    database_url: str, slow_delay_seconds: float = 0.0, clock: Clock | None = None
+) -> AsyncIterator[httpx.AsyncClient]:
     """Run the simulated payment provider and yield an HTTP client for it. Its data remains after it stops."""
     settings = PspSettings(
         database_url=database_url, http_port=1, admin_http_port=1, slow_card_delay_seconds=slow_delay_seconds
     )
-    async with build(settings) as components:
-        async with serve_http(components.app) as client:
-            yield client
-        for drain in components.drain:
-            await drain()
+    async with service.running(settings, clock=clock), serve_http(service.app) as client:
+        yield client

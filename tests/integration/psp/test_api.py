@@ -8,9 +8,14 @@ import httpx
 import pytest
 import pytest_asyncio
 
+from dockyard.db import find_schema_differences
+from psp import simulation
 from psp.domain import FAILING_ATTEMPTS, SimulatedBehaviour, choose_behaviour
+from psp.models import Base
 from tests.conftest import DatabaseFactory
+from tests.fakes.manual_clock import ManualClock
 from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
+from tests.waiting import until
 
 
 @pytest_asyncio.fixture
@@ -62,6 +67,31 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
 def find_flaky_key(first: SimulatedBehaviour) -> str:
     """Return an idempotency key whose first charge of the flaky test card fails in the way that `first` names."""
     return next(key for number in range(99) if choose_behaviour("tok_flaky", key := f"pay_{number}", 0) is first)
+
+
+async def test_models_match_the_migrations(database: str) -> None:
+    assert await find_schema_differences(database, Base.metadata, MIGRATIONS) == []
+
+
+async def test_slow_card_delays_only_its_first_attempt(database: str) -> None:
+    async def has_arrived() -> bool:
+        return "k" in simulation.attempts_by_key()
+
+    clock = ManualClock()
+    async with serve_psp(database, 1.5, clock) as psp, asyncio.TaskGroup() as group:
+        first = group.create_task(charge(psp, "k", "tok_slow"))
+        await until(has_arrived)
+        retry = await charge(psp, "k", "tok_slow")
+        assert (retry.status_code, first.done()) == (201, False)
+        clock.advance(1.5)
+    assert first.result().json() == retry.json()
+
+
+async def test_attempt_counter_evicts_the_oldest_key(psp: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(simulation, "TRACKED_KEYS_MAX", 2)
+    for key in ["k1"] * FAILING_ATTEMPTS + ["k2"] * FAILING_ATTEMPTS + ["k3"]:
+        await charge(psp, key, "tok_rate_limited")
+    assert [(await charge(psp, key, "tok_rate_limited")).status_code for key in ("k2", "k1")] == [201, 429]
 
 
 async def test_duplicate_charge_replays_the_first_response(psp: httpx.AsyncClient) -> None:

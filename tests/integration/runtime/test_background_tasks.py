@@ -26,8 +26,6 @@ from order import main as order
 from order.config import OrderSettings
 from payment import main as payment
 from payment.config import PaymentSettings
-from psp import main as psp
-from psp.config import PspSettings
 from shipping import main as shipping
 from shipping.config import ShippingSettings
 from shop.topics import TOPICS
@@ -47,7 +45,6 @@ SERVICE_CASES: dict[str, Any] = {
     "inventory": (inventory, InventorySettings, ("order",)),
     "payment": (payment, PaymentSettings, ("order",)),
     "shipping": (shipping, ShippingSettings, ("order",)),
-    "psp": (psp, PspSettings, ()),
 }
 
 
@@ -150,8 +147,7 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
         "admin_http_port": 1,
         "peers": {"psp": f"http://127.0.0.1:{port}", **dict.fromkeys(peers, f"127.0.0.1:{port}")},
     }
-    if name != "psp":
-        values |= {"redis_url": redis_url, "redis_namespace": NAMESPACE}
+    values |= {"redis_url": redis_url, "redis_namespace": NAMESPACE}
     if name == "payment":
         values["card_private_keys"] = PRIVATE_KEY
     if name == "order":

@@ -18,7 +18,7 @@ from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HOST
 from dockyard_cli.local.os_user import server_user
-from psp.main import MIGRATIONS
+from psp.service import MIGRATIONS
 from tests.postgres_servers import private_postgres
 
 IS_ENCRYPTED = text("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")

@@ -1,0 +1,210 @@
+"""The REST API of the simulated payment provider."""
+
+import re
+from contextlib import suppress
+from typing import Annotated
+
+import h11
+from fastapi import APIRouter, Path, Query, Request, Response
+from opentelemetry import trace
+from pydantic import Field
+from starlette.types import Receive, Scope, Send
+
+from dockyard import InvalidRequestError
+from dockyard.http import (
+    IdempotencyKey,
+    RequestBody,
+    ResponseBody,
+    StrictJsonRoute,
+    decode_page_token,
+    encode_page_token,
+    problem_response,
+    problem_response_spec,
+)
+from dockyard.validation import IDEMPOTENCY_KEY
+from psp import simulation, storage
+from psp.domain import (
+    DECLINES,
+    UNKNOWN_CARD,
+    CaptureOrVoidRequest,
+    ChargeRequest,
+    ChargeStatus,
+    RefundRequest,
+    VoidByKeyRequest,
+    parse_card_kind,
+)
+from shop.fields import ID, Currency
+
+AMOUNT_MAX = 10**15
+TEXT_LENGTH_MAX = 128
+
+CHARGES_PATH = "/v1/charges"
+VISIBLE_ASCII_PATTERN = "^[!-~]+$"
+CHARGE_ID_PATTERN = re.compile(r"ch_[0-9a-f]{32}")
+
+Reference = Annotated[
+    str,
+    Field(
+        min_length=1,
+        max_length=TEXT_LENGTH_MAX,
+        pattern=VISIBLE_ASCII_PATTERN,
+        description="The merchant's id for the payment.",
+        examples=["example-1"],
+    ),
+]
+Amount = Annotated[
+    int,
+    Field(
+        gt=0,
+        le=AMOUNT_MAX,
+        description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
+        examples=[4999],
+    ),
+]
+ChargeId = Annotated[
+    str,
+    Path(
+        max_length=TEXT_LENGTH_MAX,
+        pattern=VISIBLE_ASCII_PATTERN,
+        description="Replace the example with the `charge_id` of a charge.",
+        examples=["ch_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+
+
+class ChargeIn(RequestBody):
+    """Request body to charge a card. If `capture` is false, the amount is only authorised."""
+
+    amount_minor: Amount
+    currency: Currency
+    card_token: Annotated[
+        str,
+        ID,
+        Field(
+            description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
+            examples=["tok_ok"],
+        ),
+    ]
+    reference: Reference
+    capture: bool = Field(default=True, description="Take the money now. If false, it is only authorised.")
+
+
+class RefundIn(RequestBody):
+    amount_minor: Amount
+
+
+class VoidByKeyIn(RequestBody):
+    """Request body that identifies a card authorisation to void by its Idempotency-Key, amount and reference."""
+
+    key: Annotated[
+        str,
+        IDEMPOTENCY_KEY,
+        Field(description="The Idempotency-Key of the authorisation to void.", examples=["example-authorisation"]),
+    ]
+    amount_minor: Amount
+    currency: Currency
+    reference: Reference
+
+
+class ChargeOut(ResponseBody):
+    charge_id: str
+    key: str
+    reference: str
+    amount_minor: int
+    currency: str
+    refunded_minor: int
+    capture: bool
+    status: ChargeStatus
+
+
+class RefundOut(ResponseBody):
+    key: str
+    charge_id: str
+    amount_minor: int
+
+
+class ChargePageOut(ResponseBody):
+    charges: list[ChargeOut]
+    next_page_token: str
+
+
+class DisconnectResponse(Response):
+    """A response that closes the connection without a final status, as a failing network does.
+
+    ASGI has no message for this. The server closes the connection when a response is started and not completed, and
+    an interim status (RFC 9110 §15.2) starts one without telling the client any result. h11 does not even send it.
+    """
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        trace.get_current_span().add_event("connection closed without a response")
+        with suppress(h11.LocalProtocolError):
+            await send({"type": "http.response.start", "status": 103, "headers": [(b"content-length", b"0")]})
+
+
+router = APIRouter(prefix="/v1", tags=["payment provider"], route_class=StrictJsonRoute)
+
+
+@router.post("/charges", status_code=201, response_model=ChargeOut, responses={402: problem_response_spec(402)})
+async def charge(request: Request, body: ChargeIn, key: IdempotencyKey) -> ChargeOut | Response:
+    """Charge a card or authorise an amount, once per Idempotency-Key.
+
+    Normally only the payment service calls this. `dockyard audit` reports any other charge as `orphan-charge`.
+    """
+    charge_request = ChargeRequest(key, body.reference, body.amount_minor, body.currency, body.card_token, body.capture)
+    try:
+        result = await simulation.charge(charge_request)
+    except simulation.CardDeclinedError:
+        return problem_response(402, *DECLINES[parse_card_kind(body.card_token)], request.scope)
+    except InvalidRequestError as error:
+        if error.code != UNKNOWN_CARD:
+            raise
+        return problem_response(422, error.code, error.message, request.scope)
+    return DisconnectResponse() if result is None else ChargeOut.model_validate(result)
+
+
+@router.post("/charges/{charge_id}/refunds", status_code=201)
+async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> RefundOut:
+    """Refund all or part of a captured charge, once per Idempotency-Key."""
+    return RefundOut.model_validate(await storage.refund(RefundRequest(key, charge_id, body.amount_minor)))
+
+
+@router.post("/charges/{charge_id}/captures", status_code=201)
+async def capture(charge_id: ChargeId) -> ChargeOut:
+    """Capture an authorised charge. Repeating the request has no further effect."""
+    request = CaptureOrVoidRequest(charge_id, ChargeStatus.CAPTURED)
+    return ChargeOut.model_validate(await storage.capture_or_void_batcher().submit(request))
+
+
+@router.post("/charges/{charge_id}/voids", status_code=201)
+async def void(charge_id: ChargeId) -> ChargeOut:
+    """Void an authorised charge, releasing the reserved money."""
+    request = CaptureOrVoidRequest(charge_id, ChargeStatus.VOIDED)
+    return ChargeOut.model_validate(await storage.capture_or_void_batcher().submit(request))
+
+
+@router.post("/voids", status_code=201)
+async def reverse(body: VoidByKeyIn) -> ChargeOut:
+    """Void an authorisation by its Idempotency-Key, even if the authorisation has not arrived yet."""
+    reversal = VoidByKeyRequest(body.key, body.reference, body.amount_minor, body.currency)
+    return ChargeOut.model_validate(await storage.void_by_key(reversal))
+
+
+@router.get("/charges")
+async def list_charges(
+    reference: Annotated[str, Query(max_length=TEXT_LENGTH_MAX, pattern="^[!-~]*$")] = "",
+    key: Annotated[str, IDEMPOTENCY_KEY.optional] = "",
+    page_size: Annotated[int, Query(ge=1, le=1000)] = 100,
+    page_token: Annotated[str, Query(max_length=200)] = "",
+) -> ChargePageOut:
+    """List charges with their status, optionally filtered by merchant reference or Idempotency-Key."""
+    after = decode_page_token(page_token, CHARGES_PATH, reference, is_key=_is_charge_id)
+    charges = await storage.list_charges(key=key, reference=reference, after=after, limit=page_size + 1)
+    last_id = charges[page_size - 1].charge_id if len(charges) > page_size else ""
+    return ChargePageOut(
+        charges=ChargeOut.from_objects(charges[:page_size]),
+        next_page_token=encode_page_token(last_id, CHARGES_PATH, reference),
+    )
+
+
+def _is_charge_id(text: str) -> bool:
+    return CHARGE_ID_PATTERN.fullmatch(text) is not None

@@ -1,0 +1,73 @@
+"""The failures that the simulated payment provider injects into a charge, as its test card selects."""
+
+import logging
+from collections import OrderedDict
+
+from opentelemetry import trace
+
+from dockyard import ServiceContext
+from dockyard.errors import OverloadedError, UnavailableError
+from psp.domain import Charge, ChargeRequest, SimulatedBehaviour, choose_behaviour
+from psp.service import service
+from psp.storage import charge_batcher
+
+# The number of idempotency keys whose attempts are counted. The least recently used key is evicted first.
+TRACKED_KEYS_MAX = 100_000
+RETRY_AFTER_SECONDS = 1.0
+
+log = logging.getLogger(__name__)
+
+
+class CardDeclinedError(Exception):
+    """Error raised when a charge uses a test card that the simulated provider declines."""
+
+
+@service.resource
+def attempts_by_key(_context: ServiceContext) -> OrderedDict[str, int]:
+    return OrderedDict()
+
+
+async def charge(request: ChargeRequest) -> Charge | None:
+    """Charge a card, simulating the behaviour that its test token selects.
+
+    Returns:
+        The charge, or None if the connection must be closed without a response. The card may still have been
+            charged.
+
+    Raises:
+        CardDeclinedError: If the test card is one that is declined.
+        UnavailableError: To simulate a temporary failure.
+        OverloadedError: To simulate a rate limit.
+    """
+    previous_attempts = _record_attempt(request.key) if request.card_token != "tok_ok" else 0
+    behaviour = choose_behaviour(request.card_token, request.key, previous_attempts)
+    # A simulated failure is not an error of the simulator. The caller's span records the retry.
+    trace.get_current_span().set_status(trace.StatusCode.OK)
+    match behaviour:
+        case SimulatedBehaviour.CHARGE:
+            return await charge_batcher().submit(request)
+        case SimulatedBehaviour.CHARGE_SLOWLY:
+            await service.context.clock.sleep(service.settings.slow_card_delay_seconds)
+            return await charge_batcher().submit(request)
+        case SimulatedBehaviour.CHARGE_AND_HANG_UP:
+            charge = await charge_batcher().submit(request)
+            log.info("psp charged the card and is dropping the response", extra={"charge_id": charge.charge_id})
+            return None
+        case SimulatedBehaviour.HANG_UP:
+            return None
+        case SimulatedBehaviour.DECLINE:
+            raise CardDeclinedError
+        case SimulatedBehaviour.FAIL:
+            raise UnavailableError("simulated temporary failure; retry")
+        case SimulatedBehaviour.RATE_LIMIT:
+            raise OverloadedError("too many requests for this card", retry_after_seconds=RETRY_AFTER_SECONDS)
+
+
+def _record_attempt(key: str) -> int:
+    """Count a charge attempt for an idempotency key, and return the number of earlier attempts."""
+    attempts = attempts_by_key()
+    previous_attempts = attempts.pop(key, 0)
+    attempts[key] = previous_attempts + 1
+    if len(attempts) > TRACKED_KEYS_MAX:
+        attempts.popitem(last=False)
+    return previous_attempts

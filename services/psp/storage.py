@@ -1,0 +1,157 @@
+"""The simulated payment provider's records. Every change is committed before the response is sent.
+
+Every order makes a charge, and some a capture, so those are batched into one prepared statement. This keeps the
+simulator's share of the CPU small in benchmarks. Everything else uses the ORM.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from sqlalchemy import select, text
+from sqlalchemy.dialects.postgresql import insert
+
+from dockyard import DockyardError, ServiceContext
+from dockyard.db import bigint_arrays, boolean_arrays, text_arrays
+from dockyard.runtime import Batcher
+from psp.domain import (
+    CaptureOrVoidRequest,
+    Charge,
+    ChargeRequest,
+    ChargeStatus,
+    Refund,
+    RefundRequest,
+    VoidByKeyRequest,
+    can_refund,
+    capture_or_void_outcome,
+    charge_outcome,
+    matches_charge,
+    refund_outcome,
+    reversal_outcome,
+)
+from psp.models import ChargeRow, RefundRow
+from psp.service import service
+
+_COLUMNS = "charge_id, key, reference, amount_minor, currency, refunded_minor, capture, status"
+
+# Both statements lock charges in key order to prevent deadlocks.
+
+# Charges or authorises once per idempotency key. For a duplicate key, returns the existing charge.
+INSERT_CHARGES = text(
+    f"""
+    INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
+    SELECT charge_id, key, reference, amount_minor, currency, capture,
+           CASE WHEN capture THEN 'captured' ELSE 'authorised' END
+      FROM unnest(:charge_ids, :keys, :references, :amounts, :currencies, :captures)
+           AS new (charge_id, key, reference, amount_minor, currency, capture)
+    ORDER BY key COLLATE "C"
+    ON CONFLICT (key) DO UPDATE SET key = excluded.key
+    RETURNING {_COLUMNS}
+    """  # noqa: S608  (the columns are a constant)
+).bindparams(
+    *text_arrays("charge_ids", "keys", "references", "currencies"),
+    *bigint_arrays("amounts"),
+    *boolean_arrays("captures"),
+)
+
+# Captures or voids the charges that are authorised, and returns all requested charges.
+CAPTURE_OR_VOID = text(
+    f"""
+    WITH requested AS (
+        SELECT * FROM unnest(:charge_ids, :statuses) AS requested (requested_id, requested_status)
+    ), locked AS (
+        SELECT charge_id AS locked_id FROM charges WHERE charge_id = ANY(:charge_ids) ORDER BY key FOR UPDATE
+    )
+    UPDATE charges SET status = CASE status WHEN 'authorised' THEN requested_status ELSE status END
+      FROM requested JOIN locked ON locked_id = requested_id
+     WHERE charge_id = requested_id
+    RETURNING {_COLUMNS}
+    """  # noqa: S608
+).bindparams(*text_arrays("charge_ids", "statuses"))
+
+
+@service.resource
+def charge_batcher(context: ServiceContext) -> Batcher[ChargeRequest, Charge]:
+    batcher = Batcher("charges", _insert_charges, key=lambda request: request.key)
+    context.on_drain(batcher.drain)
+    return batcher
+
+
+@service.resource
+def capture_or_void_batcher(context: ServiceContext) -> Batcher[CaptureOrVoidRequest, Charge]:
+    batcher = Batcher("captures and voids", _capture_or_void, key=lambda request: request.charge_id)
+    context.on_drain(batcher.drain)
+    return batcher
+
+
+async def _insert_charges(requests: Sequence[ChargeRequest]) -> Sequence[Charge | DockyardError]:
+    values = {
+        "charge_ids": [service.context.ids.new("ch") for _ in requests],
+        "keys": [request.key for request in requests],
+        "references": [request.reference for request in requests],
+        "amounts": [request.amount_minor for request in requests],
+        "currencies": [request.currency for request in requests],
+        "captures": [request.capture for request in requests],
+    }
+    rows = await service.context.database.execute_write(INSERT_CHARGES, values)
+    charges = {row.key: _to_charge(dict(row)) for row in rows}
+    return [charge_outcome(request, charges[request.key]) for request in requests]
+
+
+async def _capture_or_void(requests: Sequence[CaptureOrVoidRequest]) -> Sequence[Charge | DockyardError]:
+    values = {
+        "charge_ids": [request.charge_id for request in requests],
+        "statuses": [request.status.value for request in requests],
+    }
+    rows = await service.context.database.execute_write(CAPTURE_OR_VOID, values)
+    charges = {row.charge_id: _to_charge(dict(row)) for row in rows}
+    return [capture_or_void_outcome(request, charges.get(request.charge_id)) for request in requests]
+
+
+async def void_by_key(request: VoidByKeyRequest) -> Charge:
+    """Void the authorisation under a key. If it has not arrived yet, store a voided charge that blocks it."""
+    async with service.transaction() as tx:
+        blocker = insert(ChargeRow).values(
+            charge_id=tx.new_id("ch"),
+            capture=False,
+            status=ChargeStatus.VOIDED.value,
+            **msgspec.structs.asdict(request),
+        )
+        await tx.session.execute(blocker.on_conflict_do_nothing())
+        row = (await tx.session.scalars(select(ChargeRow).filter_by(key=request.key).with_for_update())).one()
+        if row.status == ChargeStatus.AUTHORISED and matches_charge(request, _to_charge(row)):
+            row.status = ChargeStatus.VOIDED.value
+        outcome = reversal_outcome(request, _to_charge(row))
+    if isinstance(outcome, DockyardError):
+        raise outcome
+    return outcome
+
+
+async def refund(request: RefundRequest) -> Refund:
+    """Refund a captured charge once per idempotency key, if enough of it is left."""
+    async with service.transaction() as tx:
+        charge = await tx.session.get(ChargeRow, request.charge_id, with_for_update=True)
+        if charge is not None and can_refund(_to_charge(charge), request.amount_minor):
+            new_refund = insert(RefundRow).values(msgspec.structs.asdict(request)).on_conflict_do_nothing()
+            if await tx.session.scalar(new_refund.returning(RefundRow.key)):
+                charge.refunded_minor += request.amount_minor
+        row = await tx.session.get(RefundRow, request.key)
+        stored = Refund(row.key, row.charge_id, row.amount_minor) if row else None
+    outcome = refund_outcome(request, stored, charge is not None)
+    if isinstance(outcome, DockyardError):
+        raise outcome
+    return outcome
+
+
+async def list_charges(*, key: str = "", reference: str = "", after: str = "", limit: int) -> list[Charge]:
+    """Return the charges whose ids follow `after`. A non-empty `key` or `reference` filters them."""
+    query = select(ChargeRow).where(ChargeRow.charge_id > after).order_by(ChargeRow.charge_id).limit(limit)
+    if key:
+        query = query.filter_by(key=key)
+    elif reference:
+        query = query.filter_by(reference=reference)
+    async with service.session() as session:
+        return [_to_charge(row) for row in await session.scalars(query)]
+
+
+def _to_charge(row: object) -> Charge:
+    return msgspec.convert(row, Charge, from_attributes=True)
