@@ -78,9 +78,9 @@ def derived_span_id() -> int | None:
 
 def format_traceparent(span: Span) -> str:
     """Return the W3C `traceparent` of a span, or an empty string if the span is invalid."""
-    carrier: dict[str, str] = {}
-    _TRACE_CONTEXT.inject(carrier, trace.set_span_in_context(span, Context()))
-    return carrier.get("traceparent", "")
+    fields: dict[str, str] = {}
+    _TRACE_CONTEXT.inject(fields, trace.set_span_in_context(span, Context()))
+    return fields.get("traceparent", "")
 
 
 UNTRACED_TRACEPARENT = format_traceparent(_UNTRACED_SPAN)
@@ -96,11 +96,11 @@ def save_context() -> dict[str, str]:
 
     Fields that are not set are omitted, and so is an oversized `tracestate`.
     """
-    carrier: dict[str, str] = {}
-    _W3C.inject(carrier)
-    if len(carrier.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
-        del carrier["tracestate"]
-    return carrier
+    fields: dict[str, str] = {}
+    _W3C.inject(fields)
+    if len(fields.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
+        del fields["tracestate"]
+    return fields
 
 
 def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:

@@ -1,5 +1,8 @@
 """Tests of migrations and schema checks: older code accepts a newer schema unless a migration forbids it."""
 
+import asyncio
+import os
+import sys
 from pathlib import Path
 
 import asyncpg
@@ -21,6 +24,14 @@ down_revision = {down}
 
 def upgrade():
     op.execute("CREATE TABLE lamps_{revision} (id int)")
+"""
+MAIN = """
+from pathlib import Path
+from sqlalchemy import Column, Integer, MetaData, Table
+from dockyard import Service
+
+lamps = Table("lamps", MetaData(), Column("id", Integer, primary_key=True))
+service = Service("lamps", metadata=lamps.metadata, migrations=Path(__file__).parent / "migrations")
 """
 
 
@@ -120,6 +131,22 @@ async def test_generated_migrations_create_the_models_tables(make_database: Data
     assert await find_schema_differences(url, lamps.metadata, directory) == []
     assert await migrate(url, directory), "generating and comparing leave the database unchanged"
     await _execute(url, "SELECT colour FROM lamps; SELECT FROM outbox")
+
+
+async def test_service_process_generates_and_applies_a_migration(
+    make_database: DatabaseFactory, tmp_path: Path
+) -> None:
+    url = await make_database("lamps")
+    (tmp_path / "lamps").mkdir()
+    (tmp_path / "lamps/main.py").write_text(MAIN)
+
+    for arguments in (["revision", "add lamps"], ["migrate"]):
+        command = [sys.executable, "-m", "dockyard", "lamps", *arguments]
+        environment = {**os.environ, "DOCKYARD_LAMPS_DATABASE_URL": url}
+        process = await asyncio.create_subprocess_exec(*command, cwd=tmp_path, env=environment)
+        assert await process.wait() == 0
+
+    await _execute(url, "SELECT id FROM lamps")
 
 
 @pytest.mark.parametrize("is_prepared", [True, False])
