@@ -280,7 +280,7 @@ async def make_database(administrator: TempDatabaseManager) -> AsyncIterator[Dat
     """Yield a function that creates a temporary database and returns its URL. The database is dropped after the test.
 
     Call it as `await make_database(hint, migrations_dir=None, seed_sql=())`. An unprivileged role owns the database.
-    With `migrations_dir`, the database is a copy of a template that is migrated and seeded once per session.
+    With `migrations_dir` or `seed_sql`, it is a copy of a template that is migrated and seeded once per session.
     """
     names: list[str] = []
 

@@ -44,7 +44,7 @@ class TempDatabaseManager:
         self._lock = asyncio.Lock()
         self._connection: asyncpg.Connection[asyncpg.Record] | None = None
         self._copy_strategy: str | None = None
-        self._templates: dict[tuple[Path, tuple[str, ...]], str] = {}
+        self._templates: dict[tuple[Path | None, tuple[str, ...]], str] = {}
 
     def close(self) -> None:
         self.run_sync(self._close())
@@ -62,7 +62,8 @@ class TempDatabaseManager:
 
     async def create_database(self, hint: str, migrations_dir: Path | None, seed_sql: Sequence[str]) -> str:
         """Create a test database, empty or copied from a migrated and seeded template, and return its name."""
-        template = "template1" if migrations_dir is None else await self._ensure_template(migrations_dir, seed_sql)
+        is_empty = migrations_dir is None and not seed_sql
+        template = "template1" if is_empty else await self._ensure_template(migrations_dir, seed_sql)
         name = f"t_{RUN_ID}_{hint.replace('-', '_')[:24]}_{secrets.token_hex(3)}"
         await self._execute(
             f"CREATE DATABASE {name} OWNER {ROLE} TEMPLATE {template} {await self._get_copy_strategy()}"
@@ -102,7 +103,7 @@ class TempDatabaseManager:
         login = f"{ROLE}:{quote(PASSWORD, safe='')}"
         return urlunsplit(("postgresql", f"{login}@{host}", f"/{database}", parts.query, ""))
 
-    async def _ensure_template(self, migrations_dir: Path, seed_sql: Sequence[str]) -> str:
+    async def _ensure_template(self, migrations_dir: Path | None, seed_sql: Sequence[str]) -> str:
         key = migrations_dir, tuple(seed_sql)
         if key not in self._templates:
             name = f"t_{RUN_ID}_template_{len(self._templates)}"

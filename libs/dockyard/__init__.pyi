@@ -10,6 +10,7 @@ from .eventsourcing.aggregate import Aggregate as Aggregate
 from .eventsourcing.events import RecordedEvent as RecordedEvent
 from .eventsourcing.events import event as event
 from .messaging.topics import Topic as Topic
+from .participant.action import Action as Action
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .service.service import Resource as Resource
 from .service.service import Service as Service

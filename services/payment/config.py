@@ -26,12 +26,6 @@ class PaymentSettings(ServiceSettings):
     psp_calls_in_flight_max: int = Field(
         default=256, ge=1, le=1000, description="Maximum number of concurrent calls to the payment provider."
     )
-    batch_response_timeout_seconds: float = Field(
-        default=0.25,
-        gt=0,
-        le=10,
-        description="How long a batch of commands waits for a slow charge before it returns the other results.",
-    )
     recovery_min_age_seconds: float = Field(
         default=10.0,
         ge=1,

@@ -30,6 +30,21 @@ SELECT_EFFECTS = text(
 SELECT_MAY_BE_PURGED = text(f"SELECT {may_be_purged_sql(':transaction_id')}")
 # The rows of a prepared transaction are invisible until it commits, but `pg_prepared_xacts` shows that it exists.
 SELECT_PREPARED_AT = text("SELECT prepared FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database()")
+SELECT_ACTION_EFFECTS = text(
+    """
+    SELECT action, step, operation, mode, created_at, result FROM barrier
+     WHERE transaction_id = :transaction_id AND NOT (operation = 'do' AND inserted_by = 'undo')
+     ORDER BY created_at, step, operation LIMIT :limit
+    """
+)
+# The rows of a prepared transaction are invisible until it commits, but its hold and `pg_prepared_xacts` show it.
+SELECT_PREPARED_STEPS = text(
+    """
+    SELECT action, step, 'do', 'prepare', prepared, '{}'::bytea
+      FROM holds JOIN pg_prepared_xacts ON gid = :gid_prefix || transaction_id || ' ' || step
+     WHERE transaction_id = :transaction_id AND database = current_database()
+    """
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +97,37 @@ class AuditTrail:
     holds: Sequence[HoldInterval]
     active_effects: Sequence[ActiveEffect] = ()
     purged: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ActionLabels:
+    """The descriptions of an action in audit trails and timelines, such as the output of `dockyard tx show`.
+
+    Attributes:
+        done: The action has taken effect, for example "room reserved".
+        compensated: The action was compensated.
+        held: The try phase of TCC has succeeded.
+        prepared: The action is in a prepared transaction.
+        confirmed: A hold was confirmed, or a prepared transaction committed.
+        cancelled: A hold was cancelled, or a prepared transaction rolled back. Defaults to `compensated`.
+        while_held: The period between the try phase and its confirm or cancel. Defaults to `held`.
+        while_prepared: The period between a prepare and its commit or rollback.
+    """
+
+    done: str
+    compensated: str
+    held: str = "held"
+    prepared: str = "prepared"
+    confirmed: str = "confirmed"
+    cancelled: str = ""
+    while_held: str = ""
+    while_prepared: str = "rows locked by a prepared transaction"
+
+    @classmethod
+    def default(cls, action: str) -> "ActionLabels":
+        """Return descriptions that are built from an action's name."""
+        verbs = ("done", "compensated", "held", "prepared", "confirmed", "cancelled")
+        return cls(*(f"{action} {verb}" for verb in verbs))
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +188,47 @@ async def read_trail(
     is_known = prepared_at is not None or any(effect.operation is Operation.DO for effect in effects)
     purged = not is_known and bool(await connection.scalar(SELECT_MAY_BE_PURGED, {"transaction_id": transaction_id}))
     return AuditTrail(sorted(events, key=lambda event: event.at), holds, active_effects, purged)
+
+
+async def read_action_trail(
+    connection: Connection, transaction_id: str, labels: Mapping[str, ActionLabels], gid_prefix: str
+) -> AuditTrail:
+    """Read what a service did for one distributed transaction from its idempotency records.
+
+    Args:
+        connection: A connection to the participant's database.
+        transaction_id: Selects the records to read.
+        labels: The descriptions, by action name. Other records are omitted.
+        gid_prefix: The start of the names of the service's prepared transactions.
+    """
+    rows = [
+        *await connection.execute(SELECT_ACTION_EFFECTS, {"transaction_id": transaction_id, "limit": ROWS_MAX}),
+        *await connection.execute(SELECT_PREPARED_STEPS, {"transaction_id": transaction_id, "gid_prefix": gid_prefix}),
+    ]
+    labelled = [(_parse_effect(*row), _expand(labels[action])) for action, *row in rows if action in labels]
+    effects = [effect for effect, _ in labelled]
+    events = [_to_event(effect, names) for effect, names in labelled]
+    holds = [hold for effect, names in labelled if (hold := _to_hold_interval(effect, effects, names))]
+    active_effects = [active for effect, names in labelled if (active := _to_active_effect(effect, effects, names))]
+    is_known = any(effect.operation is Operation.DO for effect in effects)
+    purged = not is_known and bool(await connection.scalar(SELECT_MAY_BE_PURGED, {"transaction_id": transaction_id}))
+    return AuditTrail(sorted(events, key=lambda event: event.at), holds, active_effects, purged)
+
+
+def _expand(labels: ActionLabels) -> AuditTrailLabels:
+    cancelled = labels.cancelled or labels.compensated
+    return AuditTrailLabels(
+        {
+            (Operation.DO, ExecutionMode.IMMEDIATE): labels.done,
+            (Operation.DO, ExecutionMode.RESERVE): labels.held,
+            (Operation.DO, ExecutionMode.PREPARE): labels.prepared,
+            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): labels.confirmed,
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): labels.compensated,
+            (Operation.UNDO, ExecutionMode.RESERVE): cancelled,
+            (Operation.UNDO, ExecutionMode.PREPARE): cancelled,
+        },
+        {ExecutionMode.RESERVE: labels.while_held or labels.held, ExecutionMode.PREPARE: labels.while_prepared},
+    )
 
 
 def _parse_effect(step: str, operation: str, mode: str, at: datetime, result: bytes | None) -> _AuditTrailRow:

@@ -56,12 +56,16 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
         fingerprint: A hash of the payload. It distinguishes a duplicate from a different request with the same key.
         result: The encoded result, if it is known in advance. It is then stored with the claim.
         mode: The execution mode, stored for the audit trail.
+        action: The name of the action, or empty for a client's idempotency key.
+        coordinator: The service that must report the transaction as ended before the record is purged.
     """
 
     key: BarrierKey
     fingerprint: bytes
     result: bytes | None = None
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    action: str = ""
+    coordinator: str = ""
 
 
 class FirstAttemptVerdict(msgspec.Struct, frozen=True):

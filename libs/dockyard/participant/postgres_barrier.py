@@ -33,6 +33,8 @@ BARRIER_DDL = (
         inserted_by text COLLATE "C" NOT NULL CHECK (inserted_by IN ('do', 'undo', 'confirm')),
         created_at timestamptz NOT NULL DEFAULT now(),
         mode text COLLATE "C" NOT NULL DEFAULT 'immediate' CHECK (mode IN ('immediate', 'reserve', 'prepare')),
+        action text COLLATE "C" NOT NULL DEFAULT '',
+        coordinator text COLLATE "C" NOT NULL DEFAULT '',
         PRIMARY KEY (transaction_id, step, operation)
     ) WITH (fillfactor = 70)
     """,
@@ -45,6 +47,21 @@ BARRIER_DDL = (
         upto text COLLATE "C" NOT NULL
     )
     """,
+    # See `dockyard.participant.holds`.
+    """
+    CREATE TABLE holds (
+        transaction_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        action text COLLATE "C" NOT NULL,
+        coordinator text COLLATE "C" NOT NULL,
+        mode text COLLATE "C" NOT NULL CHECK (mode IN ('reserve', 'prepare')),
+        fingerprint bytea NOT NULL,
+        result bytea NOT NULL,
+        expires_at timestamptz NOT NULL,
+        PRIMARY KEY (transaction_id, step)
+    )
+    """,
+    "CREATE INDEX holds_by_expiry ON holds (expires_at)",
 )
 
 
@@ -60,17 +77,19 @@ def may_be_purged_sql(transaction_id: str) -> str:
 # watermark is marked as blocked, as if its compensation had arrived first.
 INSERT_CLAIMS = text(
     f"""
-    INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
+    INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator)
     SELECT transaction_id, step, operation, fingerprint, result,
-           CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END, mode
-      FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :results, :inserted_by, :modes)
-           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
+           CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END,
+           mode, action, coordinator
+      FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :results, :inserted_by, :modes, :actions,
+                  :coordinators)
+           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, step, operation, {may_be_purged_sql("barrier.transaction_id")}
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
-    *text_arrays("transaction_ids", "steps", "operations", "inserted_by", "modes"),
+    *text_arrays("transaction_ids", "steps", "operations", "inserted_by", "modes", "actions", "coordinators"),
     *bytea_arrays("fingerprints", "results"),
 )
 
@@ -184,6 +203,8 @@ def _columns(rows: Sequence[tuple[BarrierClaimRequest, Operation]]) -> dict[str,
         "results": [request.result for request, _ in rows],
         "inserted_by": [operation.value for _, operation in rows],
         "modes": [request.mode.value for request, _ in rows],
+        "actions": [request.action for request, _ in rows],
+        "coordinators": [request.coordinator for request, _ in rows],
     }
 
 

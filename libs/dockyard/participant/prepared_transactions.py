@@ -20,6 +20,9 @@ from dockyard.runtime.failpoints import declare, failpoint
 
 R = TypeVar("R")
 
+# PostgreSQL's limit for the name of a prepared transaction.
+GID_BYTES_MAX = 199
+
 UNDEFINED_OBJECT = "42704"
 TOO_MANY_PREPARED = "53200"
 PREPARED_TRANSACTION_BUSY = "55000"  # Another session is committing or rolling back the transaction.
@@ -46,6 +49,11 @@ SELECT_OLDEST = text(
 )
 
 
+def gid_prefix(service: str) -> str:
+    """Return the start of the names of a service's prepared transactions, so that services can share a server."""
+    return f"dockyard/{service}/"
+
+
 class PreparedTransactionStore:
     """A service's PostgreSQL prepared transactions, which are prepared, committed and rolled back by id.
 
@@ -59,7 +67,7 @@ class PreparedTransactionStore:
     def __init__(self, database: Database, name: str, short_lock_database: Database | None = None) -> None:
         self._database = database
         self._short_lock_database = short_lock_database or database
-        self._prefix = f"dockyard/{name}/"
+        self._prefix = gid_prefix(name)
 
     async def require_support(self) -> None:
         """Raise `RejectedError` if the server does not allow prepared transactions, as is PostgreSQL's default."""

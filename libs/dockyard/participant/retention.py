@@ -5,15 +5,18 @@ records the range of ids that may have been purged. The barrier rejects a late a
 coordinator that was down for months or a message restored from a backup. See docs/data-retention.md and ADR 26.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
 from sqlalchemy import text
 
+from dockyard.core.context import ServiceContext
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.database import Database
-from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps
+from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps, PurgeTask
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.transaction_outcome import FinishedTransactionLookup
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.ids import min_id_at
@@ -48,6 +51,127 @@ DELETE_BARRIER_ROWS = text(
               FOR UPDATE SKIP LOCKED)
     """
 ).bindparams(*text_arrays("transaction_ids"))
+# Finds the prefix of the first time-sortable transaction id after `:after`. The range of clients' keys, which may hold
+# millions of rows, is not scanned.
+SELECT_NEXT_PREFIX = text(
+    """
+    SELECT left(transaction_id, -33) FROM (
+        (SELECT transaction_id FROM barrier WHERE transaction_id > :after AND transaction_id < 'key:'
+            AND transaction_id ~ '._0[0-9a-f]{31}$' ORDER BY transaction_id LIMIT 1)
+        UNION ALL
+        (SELECT transaction_id FROM barrier WHERE transaction_id > :after AND transaction_id >= 'key;'
+            AND transaction_id ~ '._0[0-9a-f]{31}$' ORDER BY transaction_id LIMIT 1)
+    ) AS next ORDER BY transaction_id LIMIT 1
+    """
+)
+# Lists the transactions in an id range that have no record newer than the retention period, with their coordinators.
+SELECT_OLD_COORDINATED = text(
+    """
+    SELECT transaction_id, array_remove(array_agg(DISTINCT coordinator), '')
+      FROM barrier WHERE transaction_id > :after AND transaction_id < :before
+     GROUP BY transaction_id HAVING max(created_at) < now() - make_interval(secs => :seconds)
+     ORDER BY transaction_id LIMIT :limit
+    """
+)
+# An action without a transaction id uses its idempotency key as one. If it took effect, the key is retained, because
+# the action can still be compensated under that id.
+KEY_HAS_NO_EFFECT = """
+    NOT EXISTS (
+        SELECT FROM barrier AS done
+         WHERE done.transaction_id = barrier.transaction_id AND done.operation = 'do' AND done.inserted_by = 'do'
+           AND CASE WHEN done.action <> '' THEN convert_from(done.result, 'UTF8')::json ->> 'code' IS NULL END)
+"""
+
+
+def start_key_purge(context: ServiceContext) -> PurgeTask:
+    """Add the task that deletes clients' idempotency keys after the retention period. Call it with `context.get`."""
+    days = context.settings.idempotency_key_retention_days
+    steps = idempotency_key_purge(context.database, days, KEY_HAS_NO_EFFECT, scan_once=True)
+    return _start(context, "idempotency keys", steps)
+
+
+def start_transaction_purge(context: ServiceContext) -> PurgeTask:
+    """Add the task that deletes the idempotency records of ended transactions. Call it with `context.get`."""
+    return _start(context, "barrier records", TransactionPurge(context).steps)
+
+
+def _start(context: ServiceContext, kind: str, steps: PurgeSteps) -> PurgeTask:
+    task = PurgeTask(kind, steps, context.clock, context.settings.purge_interval_seconds)
+    context.add_task(task.run)
+    return task
+
+
+class TransactionPurge:
+    """The purge of the idempotency records of transactions that are older than the retention period and have ended.
+
+    It covers the ids from `Transaction.new_id`, with any prefix. Other ids have no creation time for the watermark, and
+    a transaction without a coordinator is not known to have ended, so the records of both are retained.
+    """
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._database = context.database
+        self._clock = context.clock
+        self._coordinators = context.get(CoordinatorDirectory)
+        self._seconds = context.settings.transaction_history_retention_days * SECONDS_PER_DAY
+
+    async def steps(self) -> AsyncGenerator[int, None]:
+        """Delete the records in batches, and yield the number of transactions in each.
+
+        Raises:
+            UnavailableError: If the database is unavailable. If a coordinator is, after the others' records are purged.
+        """
+        failures: dict[str, UnavailableError | InDoubtError] = {}
+        prefix = await self._next_prefix("")
+        while prefix is not None:
+            after, row_count = min_id_at(prefix, 0), BATCH_SIZE_MAX
+            while row_count == BATCH_SIZE_MAX:
+                old = await self._list_old(prefix, after)
+                row_count, after = len(old), max(old, default=after)
+                ended_ids = await self._list_ended(old, failures)
+                await self._delete(prefix, ended_ids)
+                yield len(ended_ids)
+            prefix = await self._next_prefix(f"{prefix}_1")  # Every timestamp starts with 0 until the year 2527.
+        for error in failures.values():
+            raise error
+
+    async def _next_prefix(self, after: str) -> str | None:
+        async with self._database.read() as connection:
+            prefix: str | None = await connection.scalar(SELECT_NEXT_PREFIX, {"after": after})
+        return prefix
+
+    async def _list_old(self, prefix: str, after: str) -> dict[str, Sequence[str]]:
+        before = min_id_at(prefix, max(0, self._clock.unix_ms() - round(self._seconds * 1000)))
+        values = {"after": after, "before": before, "seconds": self._seconds, "limit": BATCH_SIZE_MAX}
+        async with self._database.read() as connection:
+            return {row[0]: row[1] for row in await connection.execute(SELECT_OLD_COORDINATED, values)}
+
+    async def _list_ended(
+        self, old: dict[str, Sequence[str]], failures: dict[str, UnavailableError | InDoubtError]
+    ) -> list[str]:
+        """Return the transactions that all of their coordinators report as ended. Add failed calls to `failures`."""
+        ended: set[tuple[str, str]] = set()
+        for name in sorted({name for names in old.values() for name in names} - failures.keys()):
+            asked = [transaction_id for transaction_id, names in old.items() if name in names]
+            try:
+                ended |= {(name, ended_id) for ended_id in await self._coordinators.get(name).list_ended(asked)}
+            except (UnavailableError, InDoubtError) as error:
+                failures[name] = error
+        return [
+            transaction_id
+            for transaction_id, names in old.items()
+            if names and all((name, transaction_id) in ended for name in names)
+        ]
+
+    async def _delete(self, prefix: str, transaction_ids: list[str]) -> None:
+        if not transaction_ids:
+            return
+        # Commit the watermark first, so that no command can see a missing row without the watermark.
+        async with self._database.transaction() as connection:
+            await connection.execute(ADVANCE_WATERMARK, {"after": min_id_at(prefix, 0), "upto": max(transaction_ids)})
+        async with self._database.transaction() as connection:
+            await connection.execute(
+                DELETE_BARRIER_ROWS, {"transaction_ids": transaction_ids, "seconds": self._seconds}
+            )
 
 
 def idempotency_key_purge(

@@ -25,7 +25,7 @@ from dockyard.telemetry.tracing import batch_context, use_context
 C = TypeVar("C")
 R = TypeVar("R")
 
-BatchHandler = Callable[[Sequence[C]], Awaitable[Sequence[R | DockyardError]]]
+BatchHandler = Callable[[Sequence[C]], Awaitable[Sequence[R | Exception]]]
 # Takes the number of queued items and the seconds waited so far. Returns the maximum further wait in seconds.
 LingerPolicy = Callable[[int, float], float]
 
@@ -94,7 +94,7 @@ class Batcher(Generic[C, R]):
 
     Args:
         name: The batcher's name in metrics and error messages.
-        handler: Processes a batch and returns one outcome per item, in order. A `DockyardError` outcome fails only that
+        handler: Processes a batch and returns one outcome per item, in order. An exception as outcome fails only that
             item. A `BatchResultPendingError` lets the batch finish, but the item's key stays busy until the result
             arrives.
         batch_size_max: The maximum number of items in a batch.
@@ -345,7 +345,7 @@ class Batcher(Generic[C, R]):
         except Exception as error:  # noqa: BLE001  (one poison item must not fail the rest of its batch)
             return [error] if len(batch) == 1 else None
 
-    async def _call_handler(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | DockyardError]:
+    async def _call_handler(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | Exception]:
         items = [entry.item for entry in batch]
         shared_context = batch_context([trace.get_current_span(entry.trace_context) for entry in batch])
         # Baggage belongs to one request, so only an item that runs alone keeps it.

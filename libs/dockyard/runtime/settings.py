@@ -221,6 +221,13 @@ class ServiceSettings(DatabaseSettings):
         description="How long a two-phase transaction stays prepared before the service asks the coordinator for the"
         " outcome.",
     )
+    batch_response_timeout_seconds: float = Field(
+        default=0.25,
+        gt=0,
+        le=10,
+        description="How long a command that waits for an external system may delay the results of the other commands"
+        " in its batch.",
+    )
     hold_resolve_interval_seconds: float = Field(
         default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
     )

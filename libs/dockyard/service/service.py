@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import cached_property
@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar, cast, overload
 
 import httpx
+import typing_extensions
 from fastapi import APIRouter
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -37,7 +38,14 @@ from dockyard.messaging.subscriptions import (
     call_per_event,
 )
 from dockyard.messaging.topics import Topic
+from dockyard.participant.action import Action
+from dockyard.participant.action_handler import ActionHandler, RequestHandler
+from dockyard.participant.audit_trail import ActionLabels
+from dockyard.participant.command_handler import CommandHandler, CommandSettings
+from dockyard.participant.endpoints import create_servicer, trail_router
+from dockyard.participant.registered_action import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.participant.servicer import PARTICIPANT_SERVICE
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.admission_http import (
     EarlyRejectionMiddleware,
@@ -49,6 +57,7 @@ from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_client import ResilientHttpClient
 from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.runtime.background_tasks import BackgroundTask
+from dockyard.runtime.batching import LingerPolicy
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare
 from dockyard.runtime.request_context import Priority
@@ -57,14 +66,16 @@ from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinit
 from dockyard.transaction import Transaction
 from dockyard.v1 import projections_pb2_grpc
 from dockyard.v1.messages_pb2_grpc import add_MessageServiceServicer_to_server
+from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
 
-S = TypeVar("S", bound=ServiceSettings)
+S = typing_extensions.TypeVar("S", bound=ServiceSettings, default=ServiceSettings)
 T = TypeVar("T")
 A = TypeVar("A", bound=Aggregate)
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+ActionT = TypeVar("ActionT", bound=RegisteredAction[Any, Any])
 HandlerT = TypeVar("HandlerT", bound=EventHandler)
 BatchHandlerT = TypeVar("BatchHandlerT", bound=BatchEventHandler)
-
-PARTICIPANT_SERVICE = "dockyard.v1.ParticipantService"
 
 
 class Resource(Generic[T]):
@@ -121,7 +132,7 @@ class Service(Generic[S]):
         self,
         name: str,
         *,
-        settings: type[S] = ServiceSettings,  # type: ignore[assignment]  # TypeVar defaults need Python 3.13.
+        settings: type[S] = ServiceSettings,  # type: ignore[assignment]  # mypy ignores the default of S here.
         metadata: MetaData | None = None,
         migrations: Path | None = None,
         description: str = "",
@@ -137,6 +148,7 @@ class Service(Generic[S]):
         self._resources: list[Resource[Any]] = []
         self._servicers: list[_Servicer] = []
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
+        self._action_names: set[str] = set()
         self._context: ServiceContext | None = None
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
@@ -194,6 +206,76 @@ class Service(Generic[S]):
         """Run a coroutine function on every replica until shutdown. It is restarted with backoff if it stops."""
         self.resource(lambda context: context.add_task(task))
         return task
+
+    def action(
+        self, action: Action[RequestT, ResultT], *, labels: ActionLabels | None = None
+    ) -> Callable[[RequestHandler[RequestT, ResultT]], ActionHandler[RequestT, ResultT]]:
+        """Implement an action: `async def handler(tx, request)` returns the result or raises `RejectedError`.
+
+        The handler's writes, its events and the idempotency record commit together. Two-phase commit runs the same
+        handler in a prepared transaction. The returned `ActionHandler` has decorators for the compensation and for TCC.
+        See `dockyard.participant`.
+
+        Args:
+            action: The contract, whose `participant` is this service.
+            labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
+
+        Raises:
+            ValueError: If the action belongs to another service, or is already implemented.
+        """
+        return lambda handler: self.add_action(ActionHandler(lambda: self.context, action, handler, labels))
+
+    def add_action(self, registered: ActionT) -> ActionT:
+        """Register an implementation of an action. `action` and its variants call this."""
+        action = registered.action
+        if action.participant != self.name:
+            raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")
+        if action.name in self._action_names:
+            raise ValueError(f"{self.name} already implements the action {action.name}")
+        if not self._action_names:
+            self.add_servicer(
+                PARTICIPANT_SERVICE, lambda: create_servicer(self.context), add_ParticipantServiceServicer_to_server
+            )
+            self.app.include_router(trail_router(self.name, lambda: self.context))
+        self._action_names.add(action.name)
+        self.resource(registered.start)
+        return registered
+
+    def command(
+        self,
+        *,
+        name: str = "",
+        ordering_key: Callable[[Any], Hashable] | None = None,
+        reject_concurrent: bool = False,
+        linger: LingerPolicy | None = None,
+        on_dropped: Callable[[Any], None] | None = None,
+    ) -> Callable[[RequestHandler[RequestT, ResultT]], CommandHandler[RequestT, ResultT]]:
+        """Declare a write that an endpoint runs at most once per idempotency key: `async def handler(tx, request)`.
+
+        Requests that arrive together share one database transaction (group commit). The return annotation must be
+        None, a Pydantic model, a dataclass or a protobuf message, because the result is stored for retries.
+
+        Args:
+            name: Scopes the command's idempotency keys. Defaults to the function's name, with hyphens.
+            ordering_key: Returns a request's key, such as the id of the entity that it changes. In one process,
+                requests with equal keys run in order, in separate database transactions.
+            reject_concurrent: If true, a retry that arrives while this process still handles its idempotency key
+                raises `RequestInProgressError`. By default it waits, and gets the same result.
+            linger: Delays a batch to collect more requests. It takes the number of queued requests and the seconds
+                waited so far, and returns the seconds to wait further. By default nothing is delayed.
+            on_dropped: Called with a request that never ran, because its caller was cancelled while it was queued.
+
+        Raises:
+            TypeError: If the handler has no supported return annotation.
+        """
+        settings = CommandSettings(name, ordering_key, linger, on_dropped, reject_concurrent)
+
+        def register(handler: RequestHandler[RequestT, ResultT]) -> CommandHandler[RequestT, ResultT]:
+            command = CommandHandler(lambda: self.context, handler, settings)
+            self.resource(command.start)
+            return command
+
+        return register
 
     def publishes(self, *topics: Topic) -> None:
         """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.

@@ -1,0 +1,69 @@
+"""The command that performs, confirms or compensates an action."""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from msgspec.structs import replace
+from opentelemetry.context import Context, get_current
+
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.participant.action import Action
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
+from dockyard.participant.commands import build_claim_request
+from dockyard.telemetry.tracing import current_traceparent, use_context
+from dockyard.transaction import Transaction
+
+
+@dataclass(slots=True, eq=False)
+class ActionCommand:
+    """A request to perform, confirm or compensate an action for one step of a distributed transaction.
+
+    Attributes:
+        action: The action's contract.
+        transaction_id: The id of the distributed transaction.
+        operation: Whether to perform, confirm or compensate the action.
+        request: The action's typed request. A confirm or a compensation has none.
+        step: Tells several calls of the action in one transaction apart. Defaults to the action's name.
+        mode: Whether the action takes effect at once, as a hold, or in a prepared transaction.
+        coordinator: The service to ask about an expired hold and before purging. If empty, neither happens.
+        hold_timeout_ms: How long a hold lasts before the coordinator is asked. 0 selects the service's default.
+        trace_context: The trace context in which the handler runs.
+        claim_request: The idempotency key and the hash of the request.
+
+    Raises:
+        InvalidRequestError: If the transaction id or the step is malformed.
+        TypeError: If the request does not have the action's request type.
+    """
+
+    action: Action[Any, Any]
+    transaction_id: str
+    operation: Operation = Operation.DO
+    request: Any = field(default=None, repr=False)
+    step: str = ""
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    coordinator: str = ""
+    hold_timeout_ms: int = 0
+    trace_context: Context = field(default_factory=get_current, repr=False)
+    claim_request: BarrierClaimRequest = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        self.step = self.step or self.action.name
+        payload = self.action.request_codec.encode(self.request) if self.operation is Operation.DO else b""
+        key = BarrierKey(self.transaction_id, self.step, self.operation)
+        claim_request = build_claim_request(key, self.action.name.encode() + b"\0" + payload, self.mode)
+        self.claim_request = replace(claim_request, action=self.action.name, coordinator=self.coordinator)
+
+    @property
+    def key(self) -> BarrierKey:
+        """The command's idempotency key."""
+        return self.claim_request.key
+
+    @property
+    def step_key(self) -> tuple[str, str]:
+        """The transaction id and the step, which an action shares with its confirm and its compensation."""
+        return self.transaction_id, self.step
+
+    def transaction(self, unit: UnitOfWork) -> Transaction:
+        """Return the `Transaction` that the command's handler receives in a unit of work."""
+        with use_context(self.trace_context):
+            return Transaction(unit, self.transaction_id, self.step, self.mode, current_traceparent())

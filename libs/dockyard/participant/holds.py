@@ -1,0 +1,107 @@
+"""The `holds` table: the TCC reservations and prepared transactions that wait for a coordinator's decision.
+
+A reservation's row commits with the reservation. A prepared transaction's row commits just before PREPARE TRANSACTION,
+on another connection, because nothing inside a prepared transaction can be read. A retried prepare gets its result from
+that row.
+"""
+
+from collections.abc import Sequence
+
+from sqlalchemy import text
+
+from dockyard.core.context import ServiceContext
+from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import ExecutionMode
+
+# Only a prepare can find a row: that of an earlier attempt whose transaction was then not prepared.
+UPSERT_HOLDS = text(
+    """
+    INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+    SELECT transaction_id, step, action, coordinator, mode, fingerprint, result,
+           clock_timestamp() + timeout_ms * interval '1 millisecond'
+      FROM unnest(:transaction_ids, :steps, :actions, :coordinators, :modes, :fingerprints, :results, :timeouts_ms)
+           AS new (transaction_id, step, action, coordinator, mode, fingerprint, result, timeout_ms)
+    ON CONFLICT (transaction_id, step) DO UPDATE
+       SET (action, coordinator, mode, fingerprint, result, expires_at)
+         = (excluded.action, excluded.coordinator, excluded.mode, excluded.fingerprint, excluded.result,
+            excluded.expires_at)
+    """
+).bindparams(
+    *text_arrays("transaction_ids", "steps", "actions", "coordinators", "modes"),
+    *bytea_arrays("fingerprints", "results"),
+    *integer_arrays("timeouts_ms"),
+)
+LOCK_HOLDS = text(
+    """
+    SELECT transaction_id, step, result
+      FROM holds JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
+     WHERE mode = 'reserve' ORDER BY holds.transaction_id, holds.step FOR UPDATE OF holds
+    """
+).bindparams(*text_arrays("transaction_ids", "steps"))
+# The action's idempotency record is invisible while its transaction is prepared, so that hold is never deleted.
+DELETE_HOLDS = text(
+    """
+    DELETE FROM holds USING unnest(:transaction_ids, :steps) AS ended (transaction_id, step)
+     WHERE (holds.transaction_id, holds.step) = (ended.transaction_id, ended.step)
+       AND (mode = 'reserve' OR EXISTS (
+            SELECT FROM barrier
+             WHERE (transaction_id, step, operation) = (holds.transaction_id, holds.step, 'do')))
+    """
+).bindparams(*text_arrays("transaction_ids", "steps"))
+# For the backlog monitor: the seconds since the earliest reservation expired, and the number of reservations.
+HOLDS_BACKLOG = text(
+    """
+    SELECT 'holds', coalesce(extract(epoch FROM now() - min(expires_at)), 0)::float8, count(*), 0
+      FROM holds WHERE mode = 'reserve'
+    """
+)
+
+
+async def add_holds(
+    context: ServiceContext, connection: Connection, holds: Sequence[tuple[ActionCommand, bytes]]
+) -> None:
+    """Record a hold for each command, with the action's encoded result."""
+    if not holds:
+        return
+    commands = [command for command, _ in holds]
+    values = {
+        **step_columns(commands),
+        "actions": [command.action.name for command in commands],
+        "coordinators": [command.coordinator for command in commands],
+        "modes": [command.mode.value for command in commands],
+        "fingerprints": [command.claim_request.fingerprint for command in commands],
+        "results": [result for _, result in holds],
+        "timeouts_ms": [_timeout_ms(context, command) for command in commands],
+    }
+    await connection.execute(UPSERT_HOLDS, values)
+
+
+async def lock_holds(connection: Connection, commands: Sequence[ActionCommand]) -> dict[tuple[str, str], bytes]:
+    """Lock the reservations that the commands confirm or cancel, and return their encoded results by `step_key`.
+
+    The lock makes a confirm and a cancel of one reservation run one after the other.
+    """
+    rows = await connection.execute(LOCK_HOLDS, step_columns(commands)) if commands else ()
+    return {(transaction_id, step): result for transaction_id, step, result in rows}
+
+
+async def delete_holds(connection: Connection, commands: Sequence[ActionCommand]) -> None:
+    """Delete the holds that the commands have ended."""
+    if commands:
+        await connection.execute(DELETE_HOLDS, step_columns(commands))
+
+
+def step_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
+    """Return the array parameters `transaction_ids` and `steps` of the commands."""
+    return {
+        "transaction_ids": [command.transaction_id for command in commands],
+        "steps": [command.step for command in commands],
+    }
+
+
+def _timeout_ms(context: ServiceContext, command: ActionCommand) -> int:
+    if command.mode is ExecutionMode.PREPARE:
+        return round(context.settings.prepared_tx_resolve_after_seconds * 1000)
+    return command.hold_timeout_ms or round(context.settings.hold_lease_seconds * 1000)

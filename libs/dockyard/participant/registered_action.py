@@ -1,0 +1,135 @@
+"""The base class of a service's implementations of actions."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Generic, TypeVar, cast
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import TransactionExpiredError
+from dockyard.participant.action import Action
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.audit_trail import ActionLabels
+from dockyard.participant.barrier import Operation
+from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from dockyard.participant.handler_calls import check_result
+from dockyard.participant.idempotent_calls import bind_key, key_transaction_id
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.telemetry.tracing import use_context
+from dockyard.transaction import Transaction
+
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+
+Finder = Callable[[Transaction], Awaitable[ResultT | None]]
+
+
+class RegisteredAction(ABC, Generic[RequestT, ResultT]):
+    """A service's implementation of an `Action`, which coordinators, choreography rules and its own API can run.
+
+    Attributes:
+        action: The contract.
+        labels: The descriptions in audit trails and timelines.
+    """
+
+    # True if a command can wait for an external system, so that its result must not delay those of other commands.
+    is_slow = False
+
+    def __init__(
+        self,
+        get_context: Callable[[], ServiceContext],
+        action: Action[RequestT, ResultT],
+        labels: ActionLabels | None = None,
+    ) -> None:
+        self.action = action
+        self.labels = labels or ActionLabels.default(action.name)
+        self._get_context = get_context
+        self._finder: Finder[ResultT] | None = None
+
+    async def __call__(
+        self, request: RequestT, *, transaction_id: str | None = None, key: str | None = None
+    ) -> ResultT:
+        """Perform the action at most once per transaction, for example from the service's own REST endpoint.
+
+        Args:
+            request: Passed to the handler.
+            transaction_id: The id by which the action can be undone. Defaults to `key:<key>`.
+            key: The client's idempotency key.
+
+        Raises:
+            RejectedError: If the handler rejected the request, now or earlier, or the action was undone first.
+            IdempotencyKeyReusedError: If the transaction id or the key was used with a different request.
+            UnavailableError: If the action had no effect. Retry.
+            InDoubtError: If the outcome is unknown. Retry with the same arguments.
+            ValueError: If neither `transaction_id` nor `key` is given.
+        """
+        if transaction_id is not None:
+            command = ActionCommand(self.action, transaction_id, Operation.DO, request)
+            return cast(ResultT, await self._execute_local(command, key))
+        if key is None:
+            raise ValueError(f"pass transaction_id or key, so that a retry of {self.action.name} can be recognised")
+        command = ActionCommand(self.action, key_transaction_id(key), Operation.DO, request)
+        return cast(ResultT, await self._execute_local(command, None))
+
+    async def undo(self, transaction_id: str, *, key: str | None = None) -> ResultT | None:
+        """Compensate a transaction's action, or cancel its hold, at most once. A later action is rejected.
+
+        Args:
+            transaction_id: The id under which the action was performed.
+            key: The client's idempotency key, which then cannot be used for another transaction.
+
+        Returns:
+            The result of the action that was undone, or None if the action had not taken effect.
+
+        Raises:
+            RejectedError: If the compensation was rejected, now or earlier.
+        """
+        return await self._execute_local(ActionCommand(self.action, transaction_id, Operation.UNDO), key)
+
+    def find(self, finder: Finder[ResultT]) -> Finder[ResultT]:
+        """Declare `async def hook(tx)`, which rebuilds the action's result for `tx.id` from the service's own tables.
+
+        It lets an action be compensated after its idempotency record was purged, which happens
+        `TRANSACTION_HISTORY_RETENTION_DAYS` after the transaction ended. Without it such a compensation is rejected.
+        It must return None if the action never took effect or has been compensated.
+        """
+        self._finder = finder
+        return finder
+
+    def start(self, context: ServiceContext) -> None:
+        """Add the action to the participant runtime of one run. The service calls this at startup."""
+        context.get(ParticipantRuntime).add_action(self)
+
+    @abstractmethod
+    async def execute(
+        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
+    ) -> ResultT | None:
+        """Execute a command in database transactions of its own. See `ParticipantRuntime.execute`."""
+
+    @abstractmethod
+    async def execute_in_unit(
+        self, runtime: ParticipantRuntime, unit: UnitOfWork, commands: Sequence[ActionCommand]
+    ) -> Sequence[Any]:
+        """Execute commands in the caller's unit of work. See `ParticipantRuntime.execute_in_unit`."""
+
+    async def find_purged_result(self, unit: UnitOfWork, command: ActionCommand) -> ResultT | None:
+        """Rebuild the result of an action whose idempotency record may have been purged.
+
+        Raises:
+            TransactionExpiredError: If the action has no `find` hook.
+        """
+        if self._finder is None:
+            raise TransactionExpiredError(
+                f"the record of {self.action.name} in transaction {command.transaction_id} may have been purged,"
+                " and the action has no `find` hook to rebuild it"
+            )
+        with use_context(command.trace_context):
+            result = await self._finder(command.transaction(unit))
+        return None if result is None else check_result(self._finder, result, self.action.result_codec)
+
+    async def _execute_local(self, command: ActionCommand, key: str | None) -> ResultT | None:
+        context = self._get_context()
+        if key is not None:
+            operation = self.action.name if command.operation is Operation.DO else f"undo-{self.action.name}"
+            await bind_key(context, key, operation, command.transaction_id.encode() + command.claim_request.fingerprint)
+        return await self.execute(context.get(ParticipantRuntime), command, DEFAULT_OPTIONS)

@@ -1,0 +1,124 @@
+"""A harness that runs any `Service` in the test's event loop, with HTTP and gRPC clients and direct SQL access."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import asyncpg
+import grpc
+import httpx
+
+from dockyard import Action, DockyardError, Service, ServiceContext
+from dockyard.grpc.client import create_channel
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import Operation
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
+from dockyard.runtime.clock import Clock
+from tests.waiting import until
+
+COUNT_LOCK_WAITERS = """
+    SELECT count(*) FROM pg_stat_activity
+     WHERE datname = current_database() AND wait_event_type = 'Lock' AND now() - query_start > interval '150 ms'
+"""
+
+
+@dataclass(frozen=True)
+class RunningService:
+    """A service that runs in this process. The HTTP clients call its apps directly."""
+
+    service: Service[Any]
+    context: ServiceContext
+    url: str
+    http: httpx.AsyncClient
+    admin_http: httpx.AsyncClient
+
+    async def execute(
+        self,
+        action: Action[Any, Any],
+        transaction_id: str,
+        request: Any = None,
+        operation: Operation = Operation.DO,
+        *,
+        wait_for_locks: bool = True,
+        **fields: Any,
+    ) -> Any:
+        """Execute a command as a coordinator would. `fields` are those of `ActionCommand`, such as `mode`."""
+        command = ActionCommand(action, transaction_id, operation, request, **fields)
+        options = CommandOptions(wait_for_locks=wait_for_locks)
+        return await self.context.get(ParticipantRuntime).execute(command, options)
+
+    async def rows(self, query: str, *values: Any) -> list[tuple[Any, ...]]:
+        """Run a statement on a separate connection, and return its rows."""
+        connection = await asyncpg.connect(self.url)
+        try:
+            return [tuple(row) for row in await connection.fetch(query, *values)]
+        finally:
+            await connection.close()
+
+    @asynccontextmanager
+    async def locking(self, query: str) -> AsyncIterator[None]:
+        """Run a statement in another transaction, and keep its locks during the block."""
+        connection = await asyncpg.connect(self.url)
+        try:
+            async with connection.transaction():
+                await connection.execute(query)
+                yield
+        finally:
+            await connection.close()
+
+    async def wait_for_lock_waiter(self) -> None:
+        """Wait until a connection waits for a lock, for longer than any batch that must not wait would."""
+
+        async def is_waiting() -> bool:
+            return await self.rows(COUNT_LOCK_WAITERS) != [(0,)]
+
+        await until(is_waiting)
+
+    @asynccontextmanager
+    async def grpc(self, *, admin: bool = False) -> AsyncIterator[grpc.aio.Channel]:
+        """Serve the service's gRPC API on a free port, and yield a channel to it."""
+        server, set_serving = self.service._create_grpc_server(admin=admin)
+        port = server.add_insecure_port("127.0.0.1:0")
+        await server.start()
+        await set_serving(True)
+        try:
+            async with create_channel(f"127.0.0.1:{port}") as channel:
+                yield channel
+        finally:
+            await server.stop(0)
+
+
+@asynccontextmanager
+async def run_service(
+    service: Service[Any],
+    url: str,
+    *,
+    clock: Clock | None = None,
+    safeguards: SafeguardFactories = ALL_SAFEGUARDS,
+    background_tasks: bool = False,
+    **settings: Any,
+) -> AsyncIterator[RunningService]:
+    """Run a service on the migrated database at `url`, such as `await make_database("x", service.migrations)`."""
+    values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **settings)
+    async with (
+        service.running(values, clock=clock, safeguards=safeguards, background_tasks=background_tasks) as context,
+        httpx.AsyncClient(transport=httpx.ASGITransport(service.app), base_url="http://service") as http,
+        httpx.AsyncClient(transport=httpx.ASGITransport(service.admin_app), base_url="http://admin") as admin_http,
+    ):
+        yield RunningService(service, context, url, http, admin_http)
+
+
+async def together(*calls: Any) -> list[Any]:
+    """Start the calls in one iteration of the event loop, so that they share a batch. Return results and errors."""
+    return await asyncio.gather(*calls, return_exceptions=True)
+
+
+def describe(outcome: object) -> str:
+    """Return an error's code or class name, or "done" for a result."""
+    if isinstance(outcome, DockyardError):
+        return outcome.code
+    return type(outcome).__name__ if isinstance(outcome, Exception) else "done"
