@@ -35,6 +35,7 @@ RUN --mount=type=secret,id=ca,target=/tmp/ca.pem \
 COPY libs/pyproject.toml deploy/register_package.py /tmp/
 COPY --from=runtime /srv /srv
 COPY libs/dockyard_cli /srv/libs/dockyard_cli
+COPY dockyard.toml /srv/
 RUN /opt/dockyard/bin/python -m compileall -q /srv/libs/dockyard_cli \
  && /opt/dockyard/bin/python /tmp/register_package.py \
  && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard_cli "$@"\n' > /opt/dockyard/bin/dockyard \
