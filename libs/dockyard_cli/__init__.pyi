@@ -37,3 +37,4 @@ from .system import SystemFileError as SystemFileError
 from .tables import PlainTextLine as PlainTextLine
 from .tables import ResponsiveTable as ResponsiveTable
 from .tables import render_page as render_page
+from .timelines import render_timeline as render_timeline

@@ -1,15 +1,16 @@
 """Bulk admin actions: `dockyard tx ... --where` applies one action to every matching transaction."""
 
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 import typer
 
 from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, parse_api_error, request_json
 from dockyard_cli.client_tls import tls_verify
+from dockyard_cli.coordinators import TRANSACTIONS_PATH, transaction_path
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
 
 if TYPE_CHECKING:
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 PAGE_SIZE = 200
-# Maximum requests in flight. Each one uses a transaction in the order service's database.
+# Maximum requests in flight. Each one uses a transaction in the coordinator's database.
 CONCURRENCY = 8
 REQUEST_TIMEOUT_SECONDS = 30.0
 # The transaction state that an action searches. `compensate` applies to any state (""), the others to "parked".
@@ -28,15 +29,14 @@ TransactionFilter = Callable[[dict[str, Any], str], bool]
 # The filters of --where, by name. Each takes a transaction and the value given on the command line.
 FILTERS: Mapping[str, TransactionFilter] = {
     "reason": lambda tx, text: text in (tx["reason"] or tx["waits_for"]),
-    "coordination": lambda tx, coordination: bool(tx["coordination"] == coordination),
+    "kind": lambda tx, kind: bool((tx.get("kind") or tx["coordination"]) == kind),
     "step": lambda tx, step: bool(tx["step"] == step),
-    "customer": lambda tx, customer: bool(tx["customer_id"] == customer),
     "status": lambda tx, status: bool(tx["status"] == status),
     "age": lambda tx, seconds: bool(tx["age_seconds"] >= float(seconds)),
 }
 WHERE_HELP = (
-    "Select transactions by filter instead of by id: reason=TEXT (substring), coordination=MODE, step=NAME, "
-    "customer=ID, status=STATUS or age=SECONDS (minimum). Repeat the option to require several filters."
+    "Select transactions by filter instead of by id: reason=TEXT (substring), kind=NAME (of the saga), step=NAME, "
+    "status=STATUS or age=SECONDS (minimum). Repeat the option to require several filters."
 )
 
 
@@ -51,26 +51,20 @@ def parse_filters(where: list[str]) -> dict[str, str]:
     return filters
 
 
-def find_transactions(base_url: str, state: str, filters: Mapping[str, str], limit: int) -> Iterator[dict[str, Any]]:
-    """Yield up to `limit` unfinished checkouts and cancellations that match all filters, oldest first.
-
-    They are read page by page from the order service's admin API.
-    """
-    token, remaining = "", limit
-    while remaining:
+def find_transactions(base_url: str, state: str, filters: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield a coordinator's unfinished transactions that match all filters, oldest first, reading page by page."""
+    token = ""
+    while True:
         query = {"state": state, "page_size": str(PAGE_SIZE), "page_token": token}
-        page = request_json(base_url, "GET", "/v1/transactions", params=query)
-        matches = [tx for tx in page["transactions"] if all(FILTERS[name](tx, text) for name, text in filters.items())]
-        yield from matches[:remaining]
-        remaining -= len(matches[:remaining])
-        token = page["next_page_token"]
-        if not token:
+        page = request_json(base_url, "GET", TRANSACTIONS_PATH, params=query)
+        yield from (tx for tx in page["transactions"] if all(FILTERS[name](tx, text) for name, text in filters.items()))
+        if not (token := page["next_page_token"]):
             return
 
 
 def run_bulk_action(
     action_type: str,
-    base_url: str,
+    coordinators: Sequence[str],
     where: list[str],
     body: dict[str, Any],
     key: str,
@@ -86,17 +80,19 @@ def run_bulk_action(
     """
     import httpx
 
-    transactions = list(
-        find_transactions(base_url, STATE_BY_ACTION.get(action_type, "parked"), parse_filters(where), limit)
-    )
+    state, filters = STATE_BY_ACTION.get(action_type, "parked"), parse_filters(where)
+    matches = list(islice(((url, tx) for url in coordinators for tx in find_transactions(url, state, filters)), limit))
     if dry_run:
-        outcomes = [{**_summarise(item), "outcome": f"would {action_type}"} for item in transactions]
+        outcomes = [{**_summarise(tx), "outcome": f"would {action_type}"} for _, tx in matches]
     else:
-        client = httpx.Client(
-            base_url=base_url, timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(base_url)
-        )
+        client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(coordinators[0]))
         with client, ThreadPoolExecutor(CONCURRENCY) as pool:
-            outcomes = list(pool.map(lambda item: _apply_action(client, action_type, item, body, key), transactions))
+            futures = [pool.submit(_apply_action, client, url, action_type, tx, body, key) for url, tx in matches]
+            try:
+                outcomes = [future.result() for future in futures]
+            finally:
+                # After Ctrl-C, do not send the remaining requests.
+                pool.shutdown(cancel_futures=True)
     rejected = sum("error" in item for item in outcomes)
     result = {
         "key": key,
@@ -111,14 +107,14 @@ def run_bulk_action(
 
 
 def _apply_action(
-    client: "httpx.Client", action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
+    client: "httpx.Client", base_url: str, action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
 ) -> dict[str, Any]:
     import httpx
 
     transaction_id = tx["transaction_id"]
     try:
-        path = f"/v1/transactions/{quote(transaction_id)}/{action_type}"
-        response = client.post(path, json=body, headers={IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"})
+        url = f"{base_url}{transaction_path(transaction_id)}/{action_type}"
+        response = client.post(url, json=body, headers={IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"})
     except httpx.HTTPError as error:
         return {**_summarise(tx), "error": f"no response: {error}"}
     if response.is_success:
@@ -127,7 +123,7 @@ def _apply_action(
 
 
 def _summarise(tx: dict[str, Any]) -> dict[str, Any]:
-    return {name: tx[name] for name in ("transaction_id", "coordination", "status", "step", "reason")}
+    return {name: tx.get(name, "") for name in ("transaction_id", "kind", "status", "step", "reason")}
 
 
 def _render(action_type: str, result: dict[str, Any]) -> "RenderableType":
@@ -135,9 +131,9 @@ def _render(action_type: str, result: dict[str, Any]) -> "RenderableType":
 
     from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
-    table = ResponsiveTable("transaction", "coordination", "step", "reason", "outcome")
+    table = ResponsiveTable("transaction", "kind", "step", "reason", "outcome")
     for item in result["outcomes"]:
         outcome = item.get("error") or item["outcome"]
-        table.add_row(item["transaction_id"], item["coordination"], item["step"], item["reason"], outcome)
+        table.add_row(item["transaction_id"], item["kind"], item["step"], item["reason"], outcome)
     summary = f"would {action_type} {result['done']}" if result["dry_run"] else f"done {result['done']}"
     return Group(table, PlainTextLine(f"{summary}, rejected {result['rejected']}; idempotency key {result['key']}"))

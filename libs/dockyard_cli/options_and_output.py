@@ -13,9 +13,11 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 EXIT_FAILED = 1
+"""The exit code of a command whose operation failed or was rejected."""
 EXIT_USAGE = 2
 EXIT_ENVIRONMENT = 3
 EXIT_PENDING = 4
+"""The exit code of a command that stopped waiting before its operation finished."""
 
 
 def _parse_home(value: str | Path) -> Path:
@@ -37,7 +39,9 @@ HomeOption = Annotated[
         help="Data directory of a local instance, or the target file of a deployment.",
     ),
 ]
+"""The parameter type of `--home`, which has a default. Pass the value to `find_platform`."""
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
+"""The parameter type of `--json`. Pass the value to `print_result`."""
 
 
 def exit_codes_help(failed: str = "failure", pending: str = "") -> str:

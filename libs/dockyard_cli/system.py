@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 HOST = "127.0.0.1"
+"""The address on which a local platform listens."""
 FILE_NAME = "dockyard.toml"
 # Names the file directly, so that commands work from any directory.
 FILE_ENV = "DOCKYARD_SYSTEM"

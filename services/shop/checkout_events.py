@@ -4,7 +4,7 @@ from typing import Any
 
 from dockyard import RejectedError, Transaction
 from dockyard.choreography import Publish
-from dockyard.grpc.protobuf_mapping import to_timestamp
+from dockyard.grpc import to_timestamp
 from shop.events.v1 import events_pb2 as events
 from shop.topics import CHECKOUTS
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from dockyard_cli import RetryingHttpClient, open_client
 from shop.service_names import MESSAGING_SERVICES
 

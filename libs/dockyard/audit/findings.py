@@ -72,6 +72,7 @@ class Checked:
 
 
 Finding = Violation | AuditWarning | InFlight | Checked
+"""Anything that an invariant can yield."""
 
 
 @dataclass(frozen=True, slots=True)

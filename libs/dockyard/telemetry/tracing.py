@@ -84,6 +84,7 @@ def format_traceparent(span: Span) -> str:
 
 
 UNTRACED_TRACEPARENT = format_traceparent(_UNTRACED_SPAN)
+"""A value for the `traceparent` header that excludes a request from tracing, as a load generator needs."""
 
 
 def current_traceparent() -> str:

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dockyard_cli.api_client import find_platform
 from dockyard_cli.client_tls import load_client_certificates
-from dockyard_cli.options_and_output import JsonOption, print_result
+from dockyard_cli.options_and_output import HomeOption, JsonOption, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -18,7 +20,8 @@ def register(app: typer.Typer) -> None:
 
 
 def call(
-    address: Annotated[str, typer.Argument(help="Server address, such as 127.0.0.1:9101 for the order service.")],
+    home: HomeOption,
+    address: Annotated[str, typer.Argument(help="Name of a service, or a server address such as 127.0.0.1:9201.")],
     method: Annotated[str, typer.Argument(help="Method as package.Service/Method. Omit it to list all methods.")] = "",
     request: Annotated[str, typer.Argument(help="Request message as JSON.")] = "{}",
     as_json: JsonOption = False,
@@ -32,6 +35,8 @@ def call(
     from dockyard.runtime.outbound_proxy import GRPC_NO_PROXY
     from dockyard_cli.grpc_reflection_client import ReflectionClient
 
+    if address.isidentifier():
+        address = _find_address(home, address)
     certificates = load_client_certificates()
     with (
         grpc.secure_channel(address, certificates.for_grpc_client(), [GRPC_NO_PROXY])
@@ -49,6 +54,13 @@ def call(
         else:
             methods = list(client.list_methods())
             print_result({"methods": methods}, as_json, lambda: _render_lines(methods))
+
+
+def _find_address(home: Path, service: str) -> str:
+    addresses = {name: item for name, item in find_platform(home).addresses.items() if item.grpc_port}
+    if service not in addresses:
+        raise typer.BadParameter(f"{service} is not HOST:PORT or one of {', '.join(addresses)}")
+    return f"{addresses[service].host}:{addresses[service].grpc_port}"
 
 
 def _render_lines(lines: Sequence[str]) -> "RenderableType":

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli.api_client import find_platform, query_services, request_json
+from dockyard_cli.api_client import find_admin_urls, find_platform, query_services, request_json
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -47,7 +47,7 @@ def list_messages(
 ) -> None:
     """List all services' failed (dead-lettered) and deferred messages."""
     query = {"state": state, "page_size": str(limit)}
-    pages, failures = query_services(find_platform(home).admin_urls, "/v1/messages", query)
+    pages, failures = query_services(find_admin_urls(home), "/v1/messages", query)
     messages = [{"service": service, **message} for service, page in pages.items() for message in page["messages"]]
     unreachable = [*failures]
     print_result(

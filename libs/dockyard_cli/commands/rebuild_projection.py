@@ -1,25 +1,26 @@
-"""The `dockyard rebuild-projection` command, which rebuilds the CQRS read model of orders from their events.
-
-See docs/patterns.md.
-"""
+"""The `dockyard rebuild-projection` command, which rebuilds a CQRS read model from its events."""
 
 from collections.abc import Iterator, Mapping
-from typing import Any
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.parse import quote
 
 import typer
 
-from dockyard.errors import UnavailableError
+from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
 from dockyard_cli.api_client import (
     AdminUrlOption,
     ApiResponseError,
     IdempotencyKeyOption,
+    discover_services,
+    find_platform,
     idempotency_header,
-    order_admin_url,
     request_json,
 )
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 
-# The order service responds to each rebuild request within a few seconds.
+PROJECTIONS_PATH = "/v1/projections"
+# A service responds to each rebuild request within a few seconds.
 REQUEST_TIMEOUT_SECONDS = 30.0
 # Long enough for a restarted or killed service to recover.
 OUTAGE_SECONDS_MAX = 60.0
@@ -33,16 +34,24 @@ def register(app: typer.Typer) -> None:
 
 
 def rebuild_projection(
-    home: HomeOption, key: IdempotencyKeyOption = "", url: AdminUrlOption = "", as_json: JsonOption = False
+    home: HomeOption,
+    name: Annotated[str, typer.Argument(help="Name of the projection. Omit it if there is only one.")] = "",
+    key: IdempotencyKeyOption = "",
+    url: AdminUrlOption = "",
+    as_json: JsonOption = False,
 ) -> None:
-    """Rebuild the order read model from events, without downtime.
+    """Rebuild a read model from events, without downtime.
 
     Queries use the old read model until the new one is complete. If the command is interrupted, run it again to resume.
     """
     from dockyard.runtime.clock import SystemClock
 
+    try:
+        base_url, name = _find_projection(home, url, name)
+    except (NotFoundError, ApiResponseError):
+        base_url, name = url or find_platform(home).admin_urls["order"], "orders"
     clock, started_at = SystemClock(), SystemClock().monotonic()
-    for progress in _poll_rebuild(url or order_admin_url(home), idempotency_header(key)):
+    for progress in _poll_rebuild(base_url, name, idempotency_header(key)):
         if not progress["is_done"]:
             caught_up = progress["position"] >= progress["newest"]
             suffix = "; waiting for queries on the old read model to finish" if caught_up else ""
@@ -51,8 +60,22 @@ def rebuild_projection(
     print_result({**progress, "seconds": seconds}, as_json, lambda: _render(progress, seconds))
 
 
-def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Repeat the request to rebuild the order read model until it is done, and yield each progress response.
+def _find_projection(home: Path, url: str, name: str) -> tuple[str, str]:
+    """Return the admin URL of the service that has the named projection, or the only projection, and its name."""
+    if url:
+        lists = {url: request_json(url, "GET", PROJECTIONS_PATH)}
+    else:
+        lists = discover_services(home, PROJECTIONS_PATH, "a projection")
+    found = [(base_url, item["name"]) for base_url, page in lists.items() for item in page["projections"]]
+    matches = [projection for projection in found if name in ("", projection[1])]
+    if len(matches) != 1:
+        choices = ", ".join(f"`{projection} --url {base_url}`" for base_url, projection in found)
+        raise InvalidRequestError(f"choose one of these projections: {choices}")
+    return matches[0]
+
+
+def _poll_rebuild(base_url: str, name: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Repeat the request to rebuild a read model until it is done, and yield each progress response.
 
     After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
     """
@@ -64,7 +87,7 @@ def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str
     while not is_done:
         try:
             progress = request_json(
-                base_url, "POST", "/v1/projections/orders/rebuild", REQUEST_TIMEOUT_SECONDS, headers=header
+                base_url, "POST", f"{PROJECTIONS_PATH}/{quote(name)}/rebuild", REQUEST_TIMEOUT_SECONDS, headers=header
             )
         except (UnavailableError, ApiResponseError) as error:
             is_transient = isinstance(error, UnavailableError) or error.details["status"] == "503"
@@ -79,7 +102,7 @@ def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str
 def _render(progress: Mapping[str, Any], seconds: float) -> str:
     quarantined = progress["quarantined_streams"]
     suffix = (
-        f"; {quarantined} orders have events that this version cannot read, and may be out of date"
+        f"; {quarantined} streams have events that this version cannot read, and may be out of date"
         if quarantined
         else ""
     )

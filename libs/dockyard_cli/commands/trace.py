@@ -1,13 +1,13 @@
-"""The `dockyard trace` command, which prints an order's OpenTelemetry trace as a waterfall."""
+"""The `dockyard trace` command, which prints a transaction's OpenTelemetry trace as a waterfall."""
 
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
-from urllib.parse import quote
 
 import typer
 
 from dockyard_cli.api_client import find_platform, request_json
+from dockyard_cli.coordinators import find_coordinators, find_owner, transaction_path
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
 
 if TYPE_CHECKING:
@@ -28,16 +28,16 @@ def register(app: typer.Typer) -> None:
 
 def trace(
     home: HomeOption,
-    which: Annotated[str, typer.Argument(metavar="ORDER", help="Order id, or a trace id from a log line.")],
+    which: Annotated[str, typer.Argument(metavar="ID", help="Transaction id, or a trace id from a log line.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Show an order's distributed trace.
+    """Show a transaction's distributed trace.
 
-    Prints one line for each request, saga step and message, with its timing. A span appears when it ends, so a pending
-    order's trace is incomplete.
+    Prints one line for each request, saga step and message, with its timing. A span appears when it ends, so the trace
+    of an unfinished transaction is incomplete.
 
-    A local platform traces every order, except those of a benchmark. If spans are exported to your own collector, this
-    prints the trace id to look up there.
+    A local platform traces every request that its caller has not excluded from sampling. If spans are exported to your
+    own collector, this prints the trace id to look up there.
     """
     from dockyard.errors import NotFoundError
 
@@ -54,8 +54,8 @@ def trace(
     traces = _wait_for_traces(home, which)
     if not traces:
         raise NotFoundError(
-            f"no trace of {which} is stored in {home}. Check the id with `dockyard order show`. An order has no trace "
-            "if its request was not sampled (as in a benchmark), if tracing is off, or if the trace has expired",
+            f"no trace of {which} is stored in {home}. Check the id with `dockyard tx show`. There is no trace if the "
+            "request was not sampled, if tracing is off, or if the trace has expired",
             code="no-trace",
         )
     print_result({"traces": [_trace_to_dict(item) for item in traces]}, as_json, lambda: _render(traces))
@@ -73,13 +73,15 @@ def _external_collector(home: Path) -> str:
     return "" if state.otlp_endpoint == traces_endpoint(state.persistent) else state.otlp_endpoint
 
 
-def _fetch_trace_id(home: Path, order_id: str) -> str:
-    timeline = request_json(find_platform(home).urls["order"], "GET", f"/v1/orders/{quote(order_id, safe='')}/timeline")
-    return str(timeline["trace_id"])
+def _fetch_trace_id(home: Path, transaction_id: str) -> str:
+    base_url, path = find_owner(find_coordinators(home), transaction_id), transaction_path(transaction_id)
+    if "kind" not in request_json(base_url, "GET", path)["transaction"]:
+        base_url, path = find_platform(home).urls["order"], f"/v1/orders/{transaction_id}"
+    return str(request_json(base_url, "GET", f"{path}/timeline")["trace_id"])
 
 
 def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":
-    """Poll the span store for the traces of an order id or trace id, until they are complete or the wait times out."""
+    """Poll the span store for the traces of a transaction id or trace id, until they are complete or the wait times out."""
     from dockyard.runtime.clock import SystemClock
     from dockyard_cli.local.platform_home import PlatformHomeDirectory
     from dockyard_cli.local.polling import wait_until

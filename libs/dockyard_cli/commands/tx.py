@@ -1,5 +1,6 @@
 """The `dockyard tx` commands, which let an operator inspect and resolve unfinished distributed transactions."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -12,10 +13,10 @@ from dockyard_cli.api_client import (
     IdempotencyKeyOption,
     LimitOption,
     idempotency_header,
-    order_admin_url,
     request_json,
 )
 from dockyard_cli.bulk_admin_actions import WHERE_HELP, run_bulk_action
+from dockyard_cli.coordinators import TRANSACTIONS_PATH, fetch_page, find_coordinators, find_owner, transaction_path
 from dockyard_cli.options_and_output import HomeOption, JsonOption, format_timestamp, print_result
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from dockyard_cli.tables import ResponsiveTable
 
 
-IdArgument = Annotated[str, typer.Argument(help="Transaction id: an order id, or ORDER/cancel/N for a cancellation.")]
+IdArgument = Annotated[str, typer.Argument(help="Transaction id, as shown by `dockyard tx list`.")]
 OptionalIdArgument = Annotated[str, typer.Argument(help="Transaction id. Omit it to select transactions with --where.")]
 WhereOption = Annotated[list[str] | None, typer.Option("--where", help=WHERE_HELP)]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="With --where: list the matches and change nothing.")]
@@ -55,24 +56,30 @@ def list_transactions(
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List unfinished checkouts and cancellations, oldest first.
+    """List unfinished distributed transactions, oldest first.
 
-    Covers the distributed transactions of all coordination modes.
+    Asks every service that is a coordinator.
     """
     from dockyard_cli.tables import render_page
 
     query = {"state": state, "page_size": str(limit), "page_token": after}
-    page = request_json(url or order_admin_url(home), "GET", "/v1/transactions", params=query)
+    page = fetch_page(find_coordinators(home, url), TRANSACTIONS_PATH, "transactions", query)
     print_result(page, as_json, lambda: render_page(_transactions_table(page["transactions"]), page))
 
 
 def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
-    """Show the status of one checkout or cancellation.
+    """Show a transaction and its timeline across all services.
 
-    Includes what the transaction is waiting for, and the admin actions that operators have taken on it.
+    Includes the resources that were held for it, what it is waiting for, and the actions that operators have taken.
     """
-    detail = request_json(url or order_admin_url(home), "GET", _transaction_path(transaction_id))
-    print_result(detail, as_json, lambda: _render_transaction(detail["transaction"], detail["actions"]))
+    base_url, path = find_owner(find_coordinators(home, url), transaction_id), transaction_path(transaction_id)
+    detail = request_json(base_url, "GET", path)
+    timeline = request_json(base_url, "GET", f"{path}/timeline") if "kind" in detail["transaction"] else None
+    print_result(
+        {**detail, "timeline": timeline},
+        as_json,
+        lambda: _render_transaction(detail["transaction"], detail["actions"], timeline),
+    )
 
 
 def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
@@ -89,11 +96,11 @@ def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
 ) -> None:
     """Retry a transaction that is parked for an operator.
 
-    A saga resumes at its stuck step. For a choreographed checkout, the participants retry their compensations.
+    A saga resumes at its stuck step.
     """
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
-        "retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
+        "retry", find_coordinators(home, url), scope, {"operator": operator, "justification": reason}, as_json
     )
 
 
@@ -119,7 +126,7 @@ def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     """
     body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
-    _apply_action("skip", url or order_admin_url(home), scope, body, as_json)
+    _apply_action("skip", find_coordinators(home, url), scope, body, as_json)
 
 
 def compensate(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
@@ -134,10 +141,10 @@ def compensate(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Abort a pending order and compensate the checkout steps that have run."""
+    """Abort a transaction that has not passed its pivot, and compensate the steps that have run."""
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
-        "compensate", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
+        "compensate", find_coordinators(home, url), scope, {"operator": operator, "justification": reason}, as_json
     )
 
 
@@ -147,7 +154,7 @@ def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     reason: ReasonOption,
     transaction_id: OptionalIdArgument = "",
     evidence: Annotated[
-        str, typer.Option(help="Evidence that no step is outstanding. Needed if the transaction has no coordinator.")
+        str, typer.Option(help="Evidence that no step is outstanding. Needed if the transaction has no saga log.")
     ] = "",
     force: ForceOption = False,
     key: IdempotencyKeyOption = "",
@@ -157,18 +164,16 @@ def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Close a stuck checkout or cancellation without running its remaining steps.
+    """Close a stuck transaction without running its remaining steps.
 
-    A pending order is rejected or cancelled. Unless you pass --force, the request is rejected if the saga log or the
-    services' records show something left to complete or compensate.
-
-    A choreographed or naive checkout needs --evidence, and a choreographed one must be aborted first with `dockyard tx
-    compensate`.
+    Unless you pass --force, the request is rejected if the saga log or the services' records show something left to
+    complete or compensate. A transaction without a saga log needs --evidence, and may have to be aborted first with
+    `dockyard tx compensate`.
     """
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "close",
-        url or order_admin_url(home),
+        find_coordinators(home, url),
         scope,
         {"operator": operator, "justification": reason, "evidence": evidence, "force": force},
         as_json,
@@ -190,7 +195,7 @@ def actions(
     from dockyard_cli.tables import render_page
 
     query = {"transaction": transaction_id, "page_size": str(limit), "page_token": after}
-    page = request_json(url or order_admin_url(home), "GET", "/v1/transactions/actions", params=query)
+    page = fetch_page(find_coordinators(home, url), f"{TRANSACTIONS_PATH}/actions", "actions", query)
     print_result(page, as_json, lambda: render_page(_actions_table(page["actions"]), page))
 
 
@@ -206,7 +211,7 @@ class TransactionSelection:
 
 
 def _apply_action(
-    action_type: str, base_url: str, scope: TransactionSelection, body: dict[str, Any], as_json: bool
+    action_type: str, coordinators: Sequence[str], scope: TransactionSelection, body: dict[str, Any], as_json: bool
 ) -> None:
     if bool(scope.transaction_id) == bool(scope.where):
         raise typer.BadParameter("pass either a transaction id or --where")
@@ -216,7 +221,7 @@ def _apply_action(
     if scope.where:
         run_bulk_action(
             action_type,
-            base_url,
+            coordinators,
             scope.where,
             body,
             header[IDEMPOTENCY_KEY_HEADER],
@@ -225,25 +230,19 @@ def _apply_action(
             as_json,
         )
         return
-    path = f"{_transaction_path(scope.transaction_id)}/{action_type}"
-    response = request_json(base_url, "POST", path, json=body, headers=header)
+    path = f"{transaction_path(scope.transaction_id)}/{action_type}"
+    response = request_json(find_owner(coordinators, scope.transaction_id), "POST", path, json=body, headers=header)
     print_result(response, as_json, lambda: _render_transaction(response["transaction"], [response["action"]]))
-
-
-def _transaction_path(transaction_id: str) -> str:
-    from urllib.parse import quote
-
-    return f"/v1/transactions/{quote(transaction_id)}"
 
 
 def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable":
     from dockyard_cli.tables import ResponsiveTable
 
-    table = ResponsiveTable("transaction", "coordination", "status", "age", "reason or next step", "skippable steps")
+    table = ResponsiveTable("transaction", "kind", "status", "age", "reason or next step", "skippable steps")
     for tx in transactions:
         age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]
-        table.add_row(tx["transaction_id"], tx["coordination"], tx["status"], age, blocker, steps)
+        table.add_row(tx["transaction_id"], tx.get("kind") or tx["coordination"], tx["status"], age, blocker, steps)
     return table
 
 
@@ -260,14 +259,17 @@ def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
     return table
 
 
-def _render_transaction(transaction: dict[str, Any], entries: list[dict[str, Any]]) -> "RenderableType":
+def _render_transaction(
+    transaction: dict[str, Any], entries: list[dict[str, Any]], timeline: dict[str, Any] | None = None
+) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli.tables import PlainTextLine
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.timelines import render_timeline
 
     parts: list[RenderableType] = [_transactions_table([transaction])]
-    if transaction["waits_for"]:
-        parts.append(PlainTextLine(f"waiting for {transaction['waits_for']}", "yellow"))
+    if timeline is not None:
+        parts += ["", render_timeline(timeline, transaction["transaction_id"], timeline["kind"], SystemClock().now())]
     if entries:
-        parts.append(_actions_table(entries))
+        parts += ["", _actions_table(entries)]
     return Group(*parts)

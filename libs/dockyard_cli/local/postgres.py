@@ -95,7 +95,7 @@ def find_binaries(search_path: str, *, major: int | None = None) -> PostgresBina
         )
     raise HostEnvironmentError(
         f"PostgreSQL {MAJOR_VERSION_MIN} or newer is required, but {found}: "
-        f"install it, run `make install`, or set DOCKYARD_POSTGRES_URL"
+        f"install it, run `dockyard install-servers`, or set DOCKYARD_POSTGRES_URL"
     )
 
 

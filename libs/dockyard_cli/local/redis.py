@@ -54,7 +54,8 @@ def find_redis(search_path: str) -> Path:
         if version and (int(version[1]), int(version[2])) >= VERSION_MIN:
             return program
     raise HostEnvironmentError(
-        "Redis 6.2 or newer is required, but none was found: install it, run `make install`, or set DOCKYARD_REDIS_URL"
+        "Redis 6.2 or newer is required, but none was found: "
+        "install it, run `dockyard install-servers`, or set DOCKYARD_REDIS_URL"
     )
 
 

@@ -1,4 +1,4 @@
-"""Lookup of an order's traces in the span store, and arrangement of each trace as a tree of spans."""
+"""Lookup of a transaction's traces in the span store, and arrangement of each trace as a tree of spans."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -37,20 +37,20 @@ class TraceTree:
         return max(row.span.end_ns for row in self.rows)
 
 
-def find_traces(store: SpanStore, order_id: str) -> list[TraceTree]:
-    """Return all traces of an order, oldest first: its placement and any later changes, such as a cancellation."""
+def find_traces(store: SpanStore, transaction_id: str) -> list[TraceTree]:
+    """Return all traces of a transaction, oldest first: the request that started it, and any later ones."""
     trace_ids = {
         span.trace_id
-        for request in store.search(order_id.encode())
+        for request in store.search(transaction_id.encode())
         for span in decode_spans(request)
-        if any(_matches_order(value, order_id) for value in span.attributes.values())
+        if any(_matches(value, transaction_id) for value in span.attributes.values())
     }
     return sorted((load_trace(store, trace_id) for trace_id in trace_ids), key=lambda trace: trace.start_ns)
 
 
-def _matches_order(value: object, order_id: str) -> bool:
-    """Return True if a span attribute is the order id, or the id of its cancellation saga (`ORDER/cancel/N`)."""
-    return str(value).partition("/")[0] == order_id
+def _matches(value: object, transaction_id: str) -> bool:
+    """Return True if a span attribute is the transaction's id, or the id of one of its sagas (`ID/suffix`)."""
+    return f"{value}/".startswith(f"{transaction_id}/")
 
 
 def load_trace(store: SpanStore, trace_id: str) -> TraceTree:

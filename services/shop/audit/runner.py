@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import dockyard.audit
 from dockyard.audit import AuditWarning, Checked, Databases, Finding, InFlight, Violation, audit, invariant
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.audit.findings_accumulator import FindingsAccumulator
 from shop.audit.rules import RULES, GuaranteeViolation
 from shop.audit.snapshot_reader import read_records

@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 import asyncpg
 import msgspec
 
-from dockyard.db.postgres import connect
+from dockyard.db import connect
 from dockyard.errors import UnavailableError
 from shop.audit.records import (
     AuditRecords,

@@ -14,7 +14,7 @@ from shop.cli.options import load_plotter
 from shop.load.order_generator import CoordinationMode, OrderSize
 
 if TYPE_CHECKING:
-    from dockyard.runtime.clock import Clock
+    from dockyard.runtime import Clock
     from dockyard_cli import PlatformEndpoints
     from shop.load.benchmark import BenchmarkTarget
     from shop.load.concurrency_sweep import ConcurrencySweepResult
@@ -122,7 +122,7 @@ def _open_target(home: Path, coordination: CoordinationMode) -> "Iterator[Benchm
 def _run_measurement(measure: "BenchmarkFunction[P, R]", plan: P, target: "BenchmarkTarget") -> R:
     import uvloop
 
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
 
     return uvloop.run(measure(plan, target, SystemClock(), print_stderr))
 

@@ -11,7 +11,7 @@ def register(app: typer.Typer) -> None:
 
 def generate_card_keys() -> dict[str, dict[str, str]]:
     """Generate the key pair for card tokens, by service and setting. Only the payment service can decrypt."""
-    from dockyard.runtime.envelope_encryption import generate_key_pair
+    from dockyard.runtime import generate_key_pair
 
     private, public = generate_key_pair()
     return {"payment": {"card_private_keys": private}, "order": {"card_public_key": public}}

@@ -55,7 +55,7 @@ def compare(
 def _run_comparison(plan: "ComparisonPlan", keep: bool) -> "ComparisonResult":
     import uvloop
 
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
     from dockyard_cli import PlatformOptions, temporary_platform
     from shop.cli.options import with_naive_allowed
     from shop.compare.runner import ComparisonRunner

@@ -43,7 +43,7 @@ def demo(
     is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
     was started without `--set order.allow_naive=true`.
     """
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
     from dockyard_cli import PlatformOptions
     from shop.cli.options import with_naive_allowed
 

@@ -72,7 +72,7 @@ def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
 def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "DrillRunResult":
     import uvloop
 
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
     from dockyard_cli import temporary_platform
     from shop.drill.environment import DrillEnvironment
     from shop.drill.open_loop_load import raise_open_file_limit

@@ -85,7 +85,7 @@ def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json:
     """Dispatch a confirmed order and wait until it is marked as shipped."""
     import asyncio
 
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
     from dockyard_cli import open_client
     from shop.order_dispatch import ship_order
 
@@ -132,7 +132,7 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
 
     Also shows the resources that were held for the order, and what an unfinished order is waiting for.
     """
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
 
     base_url = url or find_platform(home).urls["order"]
     order = request_json(base_url, "GET", _order_path(order_id))
@@ -225,55 +225,7 @@ def _format_value(value: Any) -> str:
 def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard_cli import PlainTextLine
+    from dockyard_cli import render_timeline
 
-    parts: list[RenderableType] = [_order_table([order]), "", _timeline_table(timeline)]
-    if timeline["holds"]:
-        parts += ["", _holds_table(timeline, now)]
-    if timeline["trace_id"]:
-        parts.append(PlainTextLine(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
-    if timeline["waits_for"]:
-        since = f", {_format_elapsed(timeline['waits_since'], now)} so far" if timeline["waits_since"] else ""
-        parts.append(PlainTextLine(f"waiting for {timeline['waits_for']}{since}", "yellow"))
-    return Group(*parts)
-
-
-def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
-    """Build the table of an order's timeline, with times in milliseconds since the first entry."""
-    from dockyard_cli import ResponsiveTable
-
-    entries = timeline["entries"]
-    start = entries[0]["at"]
-    title = f"{timeline['coordination']} order, {timeline['state']}; started {format_timestamp(start)} UTC"
-    table = ResponsiveTable("ms", "service", "event", "attempt", "detail", title=title, right=("ms",))
-    for entry in entries:
-        is_missing = entry["kind"] in {"unavailable", "purged"}
-        offset = "" if is_missing else f"{_elapsed_ms(start, entry['at']):,}"
-        attempt, detail = str(entry["attempt"] or ""), entry["detail"].replace("=", ": ")
-        table.add_row(
-            offset, entry["service"], entry["description"], attempt, detail, style="yellow" if is_missing else ""
-        )
-    return table
-
-
-def _holds_table(timeline: dict[str, Any], now: datetime) -> "RenderableType":
-    from dockyard_cli import ResponsiveTable
-
-    start = timeline["entries"][0]["at"]
-    table = ResponsiveTable("from ms", "service", "resource", "duration", title="resources held", right=("from ms",))
-    for hold in timeline["holds"]:
-        duration = (
-            f"{_elapsed_ms(hold['since'], hold['until']):,} ms"
-            if hold["until"]
-            else f"{_format_elapsed(hold['since'], now)}, still held"
-        )
-        table.add_row(f"{_elapsed_ms(start, hold['since']):,}", hold["service"], hold["description"], duration)
-    return table
-
-
-def _elapsed_ms(start: str, end: str) -> int:
-    return round((datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds() * 1000)
-
-
-def _format_elapsed(since: str, now: datetime) -> str:
-    return f"{max((now - datetime.fromisoformat(since)).total_seconds(), 0.0):.1f} s"
+    label = f"{timeline['coordination']} order"
+    return Group(_order_table([order]), "", render_timeline(timeline, order["order_id"], label, now))

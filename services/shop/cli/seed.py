@@ -45,7 +45,7 @@ def seed(
 
     from rich.console import Group
 
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
     from dockyard_cli import PlainTextLine
     from shop import sample_data
 
@@ -58,7 +58,7 @@ def seed(
 
 
 async def load_sample_data(urls: Mapping[str, str]) -> None:
-    from dockyard.runtime.clock import SystemClock
+    from dockyard.runtime import SystemClock
     from shop import sample_data
 
     await sample_data.seed(urls, SystemClock(), SEED_TIMEOUT_SECONDS)

@@ -8,7 +8,7 @@ from typing import Any
 
 import asyncpg
 
-from dockyard.db.postgres import connect
+from dockyard.db import connect
 from dockyard.errors import UnavailableError
 from shop.compare.consistency_windows import OrderHistory, RecordedStepOperation
 from shop.service_names import PARTICIPANTS

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from dockyard.errors import DockyardError
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.load.closed_loop import FinishedOrderResult, LoadResults, OrderTimeoutError, place_over_http
 from shop.load.http_client import HttpConnection
 from shop.load.order_generator import GeneratedOrder

@@ -11,8 +11,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from dockyard.db.postgres import connect
-from dockyard.runtime.redis_client import open_redis
+from dockyard.db import connect
+from dockyard.runtime import open_redis
 from dockyard.telemetry import names
 from shop.load.benchmark import BenchmarkTarget
 from shop.load.metrics_scraper import scrape_metrics, sum_counter

@@ -11,9 +11,9 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 
-from dockyard.db.postgres import connect
+from dockyard.db import connect
 from dockyard.errors import NotFoundError
-from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime import Clock, IdGenerator
 from dockyard_cli import LocalPlatform
 from shop.audit.runner import audit_databases
 from shop.audit.transaction_index import GuaranteeViolation

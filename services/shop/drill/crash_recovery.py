@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 
-from dockyard.db.postgres import connect
+from dockyard.db import connect
 from dockyard.errors import InDoubtError, UnavailableError
 from shop.drill.definition import DrillDefinition
 from shop.drill.environment import DrillEnvironment

@@ -37,7 +37,7 @@ class DrillDefinition:
         budgets: Targets for latency, goodput and memory. They depend on the machine, so a miss is only reported.
         comparison: The metric to compare with the control group. A drill without one has no control group.
         disabled_in_control: Per service, the safeguards that the control group lacks
-            (see `dockyard_cli.run_without_safeguards`).
+            (see `PlatformOptions.disabled_safeguards`).
         disabled_in_protected: Per service, the safeguards that the protected platform lacks.
         replicas: Processes per service on the protected platform. The control group has one each.
         environ: Per service, additional settings of the protected platform.

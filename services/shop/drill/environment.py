@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from itertools import count
 
-from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime import Clock, IdGenerator
 from dockyard_cli import LocalPlatform
 from shop.audit.runner import audit_databases
 from shop.drill.open_loop_load import ClientRetryProfile, OpenLoopLoadGenerator

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody, RetryWindow
 from shop.load.http_client import HttpConnection, encode_post
 from shop.load.order_generator import GeneratedOrder

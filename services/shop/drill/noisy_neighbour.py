@@ -1,6 +1,6 @@
 """The rate limit drill: one customer sends more orders than the platform can handle while others keep ordering."""
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.runtime import SystemClock
 from shop.drill.definition import DrillDefinition
 from shop.drill.environment import DrillEnvironment, generate_orders
 from shop.drill.load_subprocess import run_in_subprocess

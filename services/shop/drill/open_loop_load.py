@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.compare.consistency_windows import quantile
 from shop.load.closed_loop import OrderResponseBody
 from shop.load.http_client import HttpConnection, encode_post

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any
 
-from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime import Clock, IdGenerator
 from shop.audit.runner import AuditReport, audit_databases
 from shop.load.closed_loop import LoadResults, check_coordination_allowed, run_closed_loop
 from shop.load.database_usage import CommitAndStatementCounts, count_commits_before_response, fetch_database_usage

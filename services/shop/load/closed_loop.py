@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
-from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime import Clock, IdGenerator
 from shop.load.http_client import HttpConnection, HttpResponse, encode_post
 from shop.load.order_generator import CoordinationMode, GeneratedOrder, build_unknown_product_order
 

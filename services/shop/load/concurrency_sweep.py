@@ -8,7 +8,7 @@ from dataclasses import dataclass, fields, replace
 from statistics import median
 from typing import Any, TypeVar, cast
 
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.load.benchmark import POSTGRES, BenchmarkMetrics, BenchmarkRunner, BenchmarkTarget
 from shop.load.database_usage import CommitAndStatementCounts
 from shop.load.machine_info import describe_machine

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import msgspec
 
 from dockyard.errors import DockyardError
-from dockyard.grpc.client import create_channel
-from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.grpc import create_channel
+from dockyard.runtime import Clock, IdGenerator
 from dockyard_cli import LocalPlatform, PlatformEndpoints, http_addresses, load_client_certificates, open_client
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport, audit_databases

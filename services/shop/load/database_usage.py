@@ -7,8 +7,8 @@ from statistics import median
 
 import asyncpg
 
-from dockyard.db.postgres import connect
-from dockyard.runtime.clock import Clock
+from dockyard.db import connect
+from dockyard.runtime import Clock
 from dockyard.telemetry import names
 from shop.load.closed_loop import place_over_http
 from shop.load.http_client import HttpConnection

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 import grpc
 
 from dockyard.errors import InDoubtError, OverloadedError, RequestInProgressError, UnavailableError
-from dockyard.grpc.errors import from_rpc_error
-from dockyard.runtime.clock import Clock
+from dockyard.grpc import from_rpc_error
+from dockyard.runtime import Clock
 from shop.kernel.v1 import kernel_pb2
 from shop.load.closed_loop import (
     PREFER_WAIT_SECONDS,

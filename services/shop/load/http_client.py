@@ -11,7 +11,7 @@ import httptools
 import msgspec
 
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.telemetry.tracing import UNTRACED_TRACEPARENT
+from dockyard.telemetry import UNTRACED_TRACEPARENT
 
 UNSAMPLED_TRACE_HEADER = f"traceparent: {UNTRACED_TRACEPARENT}\r\n"
 # No Dockyard service sends a larger response.

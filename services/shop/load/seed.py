@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.load.http_client import HttpConnection, HttpResponse, encode_post
 from shop.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_catalogue
 

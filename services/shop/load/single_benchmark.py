@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import Clock
 from shop.load.benchmark import (
     BASELINE_SECONDS,
     WARM_UP_SECONDS,

@@ -16,8 +16,8 @@ from statistics import median
 
 import asyncpg
 
-from dockyard.db.postgres import connect
-from dockyard.runtime.clock import Clock
+from dockyard.db import connect
+from dockyard.runtime import Clock
 from shop.load.process_stats import read_tree_cpu_seconds
 
 PRODUCT_COUNT = 1000

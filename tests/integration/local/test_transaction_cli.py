@@ -111,7 +111,7 @@ async def test_bulk_action_reports_an_outcome_per_transaction(cli: TransactionCl
         "--where",
         "reason=compensation of charge",
         "--where",
-        "coordination=orchestrated",
+        "kind=orchestrated",
     )
     listed = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--dry-run")
     assert ({item["outcome"] for item in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
@@ -124,7 +124,7 @@ async def test_bulk_action_reports_an_outcome_per_transaction(cli: TransactionCl
     summary = json.loads(closed.stdout)
     assert (closed.returncode, summary["done"], summary["rejected"]) == (1, 0, 4)
     assert {item["error"].partition(":")[0] for item in summary["outcomes"]} == {"steps-outstanding"}
-    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "customer=unknown")
+    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "kind=unknown")
     assert unmatched["outcomes"] == []
 
 

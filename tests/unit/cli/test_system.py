@@ -1,0 +1,102 @@
+"""Tests of `dockyard.toml`: its defaults, the peers that it gives each service, and the errors for invalid files."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from dockyard_cli import System, SystemFileError
+from dockyard_cli.local.service_config import service_environ
+from dockyard_cli.local.state import PersistentPortsAndSecrets
+
+TRAVEL = """
+[services.trips]
+peers = ["hotels"]
+http_peers = ["maps"]
+external_peers = {visas = "https://visas.example"}
+[services.hotels]
+settings = {log_level = "DEBUG", reuse_port = false}
+[services.maps]
+grpc = false
+port = 8202
+"""
+
+
+def load(directory: Path, text: str) -> System:
+    (directory / "dockyard.toml").write_text(text)
+    return System.find(directory)
+
+
+def peers_of(system: System, name: str) -> dict[str, str]:
+    environ = service_environ(name, system, "", "", "", PersistentPortsAndSecrets())
+    return dict(json.loads(environ.get(f"DOCKYARD_{name.upper()}_PEERS", "{}")))
+
+
+def test_file_is_found_from_a_subdirectory_and_has_defaults(tmp_path: Path) -> None:
+    directory = tmp_path / "My Travel-App"
+    (directory / "trips").mkdir(parents=True)
+    load(directory, TRAVEL)
+    system = System.find(directory / "trips")
+    assert (system.name, system.sources) == ("my_travel_app", (str(directory),))
+    assert [(item.package, item.http_port) for item in system.services.values()] == [
+        ("trips", 8201),
+        ("hotels", 8203),
+        ("maps", 8202),
+    ]
+    assert system.services["hotels"].environ == {
+        "DOCKYARD_HOTELS_LOG_LEVEL": "DEBUG",
+        "DOCKYARD_HOTELS_REUSE_PORT": "false",
+    }
+
+
+def test_participant_gets_the_address_of_its_coordinator(tmp_path: Path) -> None:
+    system = load(tmp_path, TRAVEL)
+    assert peers_of(system, "trips") == {
+        "hotels": "127.0.0.1:9203",
+        "maps": "http://127.0.0.1:8202",
+        "visas": "https://visas.example",
+    }
+    assert peers_of(system, "hotels") == {"trips": "127.0.0.1:9201"}
+    assert peers_of(system, "maps") == {}
+
+
+def test_callers_come_first_and_a_cycle_is_one_group(tmp_path: Path) -> None:
+    assert [*load(tmp_path, TRAVEL).callers_first()] == [["trips"], ["hotels", "maps"]]
+    cycle = 'services = {a = {peers = ["b"]}, b = {peers = ["a"]}, c = {peers = ["a"]}}'
+    assert [*load(tmp_path, cycle).callers_first()] == [["c"], ["a", "b"]]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("", "no service is declared"),
+        ("[services.trips", "Expected ']'"),
+        ("[service.trips]", "unknown key `service`: choose from name, sources"),
+        ("[services.trips]\npeer = []", "[services.trips]: unknown key `peer`: choose from peers"),
+        ("[services.trips]\npeers = 'hotels'", "[services.trips]: Expected `array`, got `str` - at `peers`"),
+        ("[services.trips]\npeers = ['hotel']", "the peer 'hotel' is not one of trips"),
+        ("[services.a]\npeers = ['b']\n[services.b]\ngrpc = false", "move it to `http_peers`"),
+        ("[services.a]\npeers = ['b']\n[services.b]\nhttp_peers = ['a']", "'a' would get two addresses"),
+        ("[services.a]\nport = 8300\n[services.b]\nport = 8320", "a admin HTTP and b HTTP both use port 8320"),
+        ("[services.a]\nport = 80", "Expected `int` >= 1024"),
+        ("[services.car-hire]", "'car-hire' must be a lowercase letter followed by"),
+        ("[services.redis]", "are reserved"),
+        ("sources = ['src']\n[services.a]", "src is not a directory"),
+    ],
+)
+def test_invalid_file_is_explained(tmp_path: Path, text: str, expected: str) -> None:
+    with pytest.raises(SystemFileError) as raised:
+        load(tmp_path, text)
+    assert raised.value.message.startswith(f"{tmp_path}/dockyard.toml: ")
+    assert expected in raised.value.message
+
+
+def test_module_without_a_plugin_or_invariants_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(tmp_path)
+    system = load(tmp_path, "plugin = 'json'\ninvariants = 'json'\n[services.a]")
+    with pytest.raises(SystemFileError, match="must assign"):
+        system.load_plugin()
+    with pytest.raises(SystemFileError, match="has no function with the decorator"):
+        system.load_invariants()
+    with pytest.raises(SystemFileError, match=r"needs the module a\.main"):
+        system.import_module("a.main")
