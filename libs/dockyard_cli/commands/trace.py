@@ -81,7 +81,7 @@ def _fetch_trace_id(home: Path, transaction_id: str) -> str:
 
 
 def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":
-    """Poll the span store for the traces of a transaction id or trace id, until they are complete or the wait times out."""
+    """Poll the span store for the traces of a transaction or trace id until they are complete, or time runs out."""
     from dockyard.runtime.clock import SystemClock
     from dockyard_cli.local.platform_home import PlatformHomeDirectory
     from dockyard_cli.local.polling import wait_until

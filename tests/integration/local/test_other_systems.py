@@ -1,0 +1,112 @@
+"""Tests that the CLI runs systems other than the shop from their `dockyard.toml`, outside this repository."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from dockyard_cli import LocalPlatform
+from dockyard_cli.local import state
+from tests.conftest import private_port_offset
+from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
+
+MAIN = """
+from pathlib import Path
+
+from sqlalchemy import Column, Integer, MetaData, Table
+
+from dockyard import Service
+
+notes = Table("notes", MetaData(), Column("id", Integer, primary_key=True))
+service = Service("notes", metadata=notes.metadata, migrations=Path(__file__).with_name("migrations"))
+
+
+@service.app.post("/notes/{number}")
+async def add_note(number: int) -> None:
+    async with service.transaction() as tx:
+        await tx.session.execute(notes.insert().values(id=number))
+"""
+INVARIANTS = """
+from sqlalchemy import text
+
+from dockyard.audit import Violation, invariant
+
+
+@invariant
+async def numbers_are_positive(db):
+    for number in await db["notes"].scalars(text("SELECT id FROM notes WHERE id < 1")):
+        yield Violation(number, "is not positive")
+"""
+
+
+class NotesSystem:
+    """A system of one service in its own directory, and a runner of CLI commands for it."""
+
+    def __init__(self, directory: Path, home: Path) -> None:
+        (directory / "notes_app").mkdir(parents=True)
+        self.main = directory / "notes_app" / "main.py"
+        self.main.write_text(MAIN)
+        (directory / "rules.py").write_text(INVARIANTS)
+        (directory / "dockyard.toml").write_text('invariants = "rules"\n[services.notes]\npackage = "notes_app"\n')
+        self.home = home
+        self.environ = {"DOCKYARD_SYSTEM": str(directory / "dockyard.toml"), "DOCKYARD_HOME": str(home)}
+
+    def run_json(self, *arguments: str) -> dict[str, Any]:
+        return run_json(*arguments, **self.environ)
+
+    def run_failing(self, code: int, *arguments: str) -> str:
+        return error_message(run_cli(*arguments, **self.environ), code)
+
+
+@pytest.fixture
+def systems(tmp_path: Path, server_directory: Path) -> Iterator[list[NotesSystem]]:
+    both = [NotesSystem(tmp_path / name, server_directory / f"{tmp_path.name}-{name}") for name in ("first", "second")]
+    yield both
+    for system in both:
+        system.run_json("down")
+
+
+def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[NotesSystem]) -> None:
+    first, second = systems
+    created = run_cli("migration", "create", "notes", "add notes", **first.environ)
+    assert "v1_add_notes.py" in created.stdout, created.stderr
+    url, other_url = (system.run_json("up", "--detach")["services"]["notes"]["url"] for system in systems)
+    assert url != other_url
+    assert first.run_json("audit")["violations"] == 0
+
+    httpx.post(f"{url}/notes/0").raise_for_status()
+    audited = run_cli("audit", "--json", **first.environ)
+    assert (audited.returncode, json.loads(audited.stdout)["violation_details"]) == (
+        1,
+        [{"rule": "numbers_are_positive", "ids": ["0"], "message": "is not positive"}],
+    )
+    assert first.run_json("dead-letters", "list") == {"messages": [], "unreachable": []}
+    assert "grpc.health.v1.Health/Check" in first.run_json("call", "notes")["methods"]
+    assert first.run_failing(1, "tx", "list") == "none of notes has a coordinator"
+    assert first.run_failing(1, "rebuild-projection") == "none of notes has a projection"
+    assert "already up with the system first" in second.run_failing(3, "up", "--detach", "--home", str(first.home))
+
+    platform = LocalPlatform.open(first.home)
+    starting = replace(platform.process_state("notes"), phase="starting")
+    state.save(platform.home, platform.state.with_process("notes", starting))
+    status = run_cli("status", **first.environ)
+    assert (status.returncode, status.stderr.partition(":")[0]) == (1, "notes is starting and not ready yet")
+
+
+def test_error_in_a_services_code_is_reported_with_its_line(systems: list[NotesSystem]) -> None:
+    system = systems[0]
+    system.main.write_text("import dockyard\nmisspelt\n")
+    message = system.run_failing(3, "up", "--detach", "--port-offset", str(private_port_offset()))
+    assert message.startswith("notes cannot be imported: NameError")
+    assert message.endswith(f"(in {system.main}, line 2)")
+
+
+def test_commands_outside_a_system_say_what_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert "order" not in run_cli("--help").stdout
+    assert "there is no dockyard.toml" in error_message(run_cli("up"), 2)
+    assert "there is no dockyard.toml" in error_message(run_cli("audit"), 1)
