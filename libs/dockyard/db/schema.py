@@ -85,7 +85,7 @@ class _History:
         revisions = [script.revision for script in self.read_scripts()]
         if not revisions:
             raise SchemaMismatchError(
-                f"{self.directory} has no migrations: run `python -m dockyard PACKAGE revision MESSAGE`"
+                f"{self.directory} has no migrations: run `dockyard migration create SERVICE MESSAGE`"
             )
         current, oldest_code = self.read_revision(connection)
         found = f"database {database} has {self.owner} schema revision {current or 'none'}"

@@ -7,13 +7,12 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
+from dockyard.errors import InvalidRequestError, UnavailableError
 from dockyard_cli.api_client import (
     AdminUrlOption,
     ApiResponseError,
     IdempotencyKeyOption,
     discover_services,
-    find_platform,
     idempotency_header,
     request_json,
 )
@@ -46,10 +45,7 @@ def rebuild_projection(
     """
     from dockyard.runtime.clock import SystemClock
 
-    try:
-        base_url, name = _find_projection(home, url, name)
-    except (NotFoundError, ApiResponseError):
-        base_url, name = url or find_platform(home).admin_urls["order"], "orders"
+    base_url, name = _find_projection(home, url, name)
     clock, started_at = SystemClock(), SystemClock().monotonic()
     for progress in _poll_rebuild(base_url, name, idempotency_header(key)):
         if not progress["is_done"]:

@@ -24,6 +24,10 @@ class ProjectionRebuildProgressOut(ResponseBody):
 def create_router(rebuild: ProjectionRebuilder) -> APIRouter:
     routes = APIRouter(prefix="/v1/projections", tags=["projections"], route_class=StrictJsonRoute)
 
+    @routes.get("", include_in_schema=False)
+    async def list_projections() -> dict[str, list[dict[str, str]]]:
+        return {"projections": [{"name": "orders"}]}
+
     @routes.post("/orders/rebuild")
     async def rebuild_order_projection(key: Annotated[str, Depends(idempotency_key)]) -> ProjectionRebuildProgressOut:
         """Start or continue a rebuild of the order read model, and return its progress.

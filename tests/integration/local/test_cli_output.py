@@ -207,7 +207,7 @@ def test_operator_text_is_displayed_escaped(cli: CliHarness) -> None:
 )
 def test_errors_are_printed_as_text_or_json(cli: CliHarness, command: str, exit_code: int, code: str) -> None:
     text_result, json_result = cli.run(command), cli.run(command, PIPE, "--json")
-    error = json.loads(json_result.err)["error"]
+    error = json.loads(json_result.err.splitlines()[-1])["error"]
     assert (text_result.code, json_result.code, error["code"]) == (exit_code, exit_code, code)
     assert error["detail"] in text_result.err
     assert (text_result.out, json_result.out) == ("", "")

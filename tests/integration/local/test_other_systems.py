@@ -1,6 +1,7 @@
 """Tests that the CLI runs systems other than the shop from their `dockyard.toml`, outside this repository."""
 
 import json
+import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -74,6 +75,7 @@ def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[Not
     first, second = systems
     created = run_cli("migration", "create", "notes", "add notes", **first.environ)
     assert "v1_add_notes.py" in created.stdout, created.stderr
+    shutil.copytree(first.main.with_name("migrations"), second.main.with_name("migrations"))
     url, other_url = (system.run_json("up", "--detach")["services"]["notes"]["url"] for system in systems)
     assert url != other_url
     assert first.run_json("audit")["violations"] == 0
