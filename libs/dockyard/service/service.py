@@ -15,6 +15,8 @@ from fastapi import APIRouter
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
+from dockyard.choreography.declarations import Rule, get_publications
+from dockyard.choreography.runner import RuleRunner
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.db.schema import check_schema
 from dockyard.eventsourcing.admin import PROJECTION_SERVICE, ProjectionAdmin
@@ -150,6 +152,7 @@ class Service(Generic[S]):
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
         self._action_names: set[str] = set()
         self._context: ServiceContext | None = None
+        self._rule_runner: RuleRunner | None = None
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
         self._serve_dead_letters()
@@ -377,6 +380,28 @@ class Service(Generic[S]):
         register = projections_pb2_grpc.add_ProjectionServiceServicer_to_server
         self.add_servicer(PROJECTION_SERVICE, lambda: admin, register, admin=True)
         return admin
+
+    def choreography(self, rules: Sequence[Rule], *, coordinator: str = "") -> None:
+        """Take part in choreographed sagas: subscribe to the rules' events, run their actions and publish the outcomes.
+
+        See `dockyard.choreography`. Call this once, with all of the service's rules.
+
+        Args:
+            rules: `ActionRule` and `CompensationRule` objects for this service's actions.
+            coordinator: The peer that knows whether a transaction id has ended. The idempotency records of ended
+                transactions are purged after the retention period. Without a coordinator, they are kept.
+
+        Raises:
+            ValueError: If an action belongs to another service, two rules have the same trigger, a topic does not
+                declare this service, or this is the second call.
+        """
+        if self._rule_runner is not None:
+            raise ValueError(f"{self.name} already has choreography rules; pass all rules in one call")
+        runner = self._rule_runner = RuleRunner(self.name, rules, coordinator)
+        self.publishes(*(publish.topic for rule in rules for publish in get_publications(rule)))
+        for subscription in runner.create_subscriptions():
+            self._messaging.add_subscription(subscription)
+        self.resource(lambda context: runner.start(context, self._action_names))
 
     def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.

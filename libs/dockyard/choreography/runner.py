@@ -1,0 +1,160 @@
+"""The execution of a service's choreography rules: from delivered events to commands, and from outcomes to events."""
+
+from collections.abc import Collection, Sequence
+from functools import partial
+from typing import Any
+
+import pydantic
+from google.protobuf.message import Message
+
+from dockyard.choreography.declarations import ActionRule, Rule
+from dockyard.choreography.deferred_events import DeferredEvent, store_deferred, take_deferred
+from dockyard.choreography.flow import find_duplicate_rules
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import InvalidRequestError, RejectedError, StartupError, TransactionExpiredError
+from dockyard.grpc.validation import validate_message
+from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
+from dockyard.messaging.topics import Topic
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import Operation
+from dockyard.participant.pending_outcomes import OutcomeListeners, Pending, RecordedOutcomes
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import record_error, restore_context
+from dockyard.transaction import Transaction
+
+log = get_logger(__name__)
+
+
+class CompensationRejectedError(Exception):
+    """An error that turns an event into a dead letter, because the action that it should compensate stays in effect."""
+
+
+class RuleRunner:
+    """The subscriber that applies one service's choreography rules.
+
+    Raises:
+        ValueError: If a rule's action belongs to another service, or two rules have the same trigger.
+    """
+
+    def __init__(self, service: str, rules: Sequence[Rule], coordinator: str) -> None:
+        problems = find_duplicate_rules(rules) + [
+            f"{service} cannot run {rule.action}" for rule in rules if rule.action.participant != service
+        ]
+        if problems:
+            raise ValueError(f"invalid choreography rules: {'; '.join(problems)}")
+        self._rules = {_trigger_name(rule.topic, rule.on): rule for rule in rules}
+        self._coordinator = coordinator
+
+    def create_subscriptions(self) -> list[Subscription]:
+        """Return one subscription per topic, so that the commands of a batch take their locks together."""
+        event_types: dict[Topic, list[type]] = {}
+        for rule in self._rules.values():
+            event_types.setdefault(rule.topic, []).append(rule.on)
+        return [
+            Subscription(topic, types, partial(self._handle, topic), partial(self._accepts, topic))
+            for topic, types in event_types.items()
+        ]
+
+    def start(self, context: ServiceContext, action_names: Collection[str]) -> None:
+        """Listen for the outcomes of external actions. Raises `StartupError` if a rule's action is not implemented."""
+        for rule in self._rules.values():
+            if rule.action.name not in action_names:
+                raise StartupError(f"a choreography rule needs {rule.action}; implement it with `service.action`")
+        context.get(OutcomeListeners).add(self._publish_deferred)
+
+    def _find_rule(self, topic: Topic, event: object) -> Rule:
+        return self._rules[_trigger_name(topic, type(event))]
+
+    def _accepts(self, topic: Topic, event: object) -> bool:
+        when = self._find_rule(topic, event).when
+        return when is None or when(event)
+
+    async def _handle(self, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
+        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
+        unit = batch[0].tx.unit
+        triggers: dict[ActionCommand, tuple[Rule, ReceivedEvent]] = {}
+        for received in batch:
+            rule = self._find_rule(topic, received.event)
+            try:
+                if not _has_expired(rule, received):
+                    triggers[self._build_command(rule, received)] = rule, received
+            except (InvalidRequestError, RejectedError) as error:
+                _report_outcome(rule, received, error)
+        outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
+        deferred = {}
+        for (command, (rule, received)), outcome in zip(triggers.items(), outcomes, strict=True):
+            if isinstance(outcome, Pending):
+                cause = _trigger_name(topic, rule.on)
+                deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
+            else:
+                _report_outcome(rule, received, outcome)
+        await store_deferred(unit.connection, deferred)
+
+    def _build_command(self, rule: Rule, received: ReceivedEvent) -> ActionCommand:
+        return ActionCommand(
+            rule.action,
+            received.tx.id,
+            Operation.DO if isinstance(rule, ActionRule) else Operation.UNDO,
+            _build_request(rule, received.event) if isinstance(rule, ActionRule) else None,
+            coordinator=self._coordinator,
+            trace_context=restore_context(received.tx.traceparent),
+        )
+
+    async def _publish_deferred(self, unit: UnitOfWork, outcomes: RecordedOutcomes) -> None:
+        deferred = await take_deferred(unit.connection, [key for key, _ in outcomes])
+        for key, outcome in outcomes:
+            if key in deferred:
+                cause, data, traceparent = deferred[key]
+                rule = self._rules[cause]
+                tx = Transaction(unit, key.transaction_id, key.step, traceparent=traceparent)
+                _publish_outcome(rule, tx, rule.topic.codec(rule.on).decode(data), outcome)
+
+
+def _trigger_name(topic: Topic, event_type: type) -> str:
+    return f"{topic.name}:{topic.codec(event_type).name}"
+
+
+def _build_request(rule: ActionRule[Any, Any, Any], event: object) -> object:
+    """Build the action's request, and raise `InvalidRequestError` if a coordinator could not have sent it either."""
+    try:
+        request = rule.request(event)
+    except pydantic.ValidationError as error:
+        # Pydantic's own message quotes the input, which may be sensitive.
+        raise InvalidRequestError(f"the event does not yield a valid {error.title}") from None
+    if isinstance(request, Message):
+        validate_message(request)
+    return request
+
+
+def _has_expired(rule: Rule, received: ReceivedEvent) -> bool:
+    seconds = rule.expires_after(received.event) if isinstance(rule, ActionRule) and rule.expires_after else None
+    return seconds is not None and received.delivery.age_seconds >= seconds
+
+
+def _report_outcome(rule: Rule, received: ReceivedEvent, outcome: Any) -> None:
+    """Publish a command's outcome, and record a rejection on the consumer's span once it has committed."""
+    if isinstance(outcome, InvalidRequestError):
+        outcome = RejectedError(outcome.message, code=outcome.code)
+    _publish_outcome(rule, received.tx, received.event, outcome)
+    if isinstance(outcome, RejectedError):
+        received.tx.after_commit(partial(record_error, received.delivery.span, outcome))
+
+
+def _publish_outcome(rule: Rule, tx: Transaction, event: object, outcome: Any) -> None:
+    """Publish the rule's event for a result or a rejection. Raise any other error, so that the event is retried."""
+    if not isinstance(outcome, Exception):
+        publish: Any = rule.on_success
+    elif not isinstance(outcome, RejectedError):
+        raise outcome
+    elif not isinstance(rule, ActionRule):
+        raise CompensationRejectedError(f"{tx.id}: compensating {rule.action.name} was rejected: {outcome.message}")
+    else:
+        # An expired command may be a duplicate of one that succeeded, and a rejection event would compensate its saga.
+        publish = None if isinstance(outcome, TransactionExpiredError) else rule.on_rejection
+        if publish is None:
+            extra = {"transaction_id": tx.id, "action": rule.action.name, "code": outcome.code}
+            log.warning("choreography: an action was rejected, and no event reports it", extra=extra)
+    if publish is not None:
+        tx.publish(publish.topic, publish.build(tx, event, outcome))

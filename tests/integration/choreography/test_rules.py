@@ -1,0 +1,195 @@
+"""Tests of how a service applies its choreography rules to delivered events."""
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+import pytest_asyncio
+from pydantic import BaseModel, PositiveInt
+from sqlalchemy import text
+
+from dockyard import Action, RejectedError, Service, ServiceSettings, Topic, Transaction, UnavailableError
+from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
+from dockyard.choreography.runner import CompensationRejectedError
+from dockyard.db import migrate
+from dockyard.errors import StartupError
+from dockyard.telemetry.tracing import parse_trace_id
+from tests.conftest import DatabaseFactory
+from tests.event_delivery import deliver, read_outbox
+
+
+class RoomRequest(BaseModel):
+    rooms: PositiveInt
+
+
+@dataclass
+class Reservation:
+    price: int
+
+
+@dataclass
+class TripRequested:
+    rooms: int = 1
+    needs_hotel: bool = True
+
+
+@dataclass
+class TripAborted:
+    pass
+
+
+@dataclass
+class Outcome:
+    summary: str
+
+
+TRIPS = Topic("trips", events=[TripRequested, TripAborted], publishers=["trips"], subscribers=["hotels"])
+OUTCOMES = Topic("outcomes", events=[Outcome], publishers=["hotels"], subscribers=[])
+RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
+EXPIRY_SECONDS = 30
+
+RULES: list[Rule] = [
+    ActionRule(
+        TRIPS,
+        TripRequested,
+        RESERVE_ROOM,
+        when=lambda event: event.needs_hotel,
+        request=lambda event: RoomRequest(rooms=event.rooms),
+        expires_after=lambda event: EXPIRY_SECONDS,
+        on_success=Publish(OUTCOMES, Outcome, lambda tx, event, room: Outcome(f"reserved for {room.price}")),
+        on_rejection=Publish(OUTCOMES, Outcome, lambda tx, event, error: Outcome(error.code)),
+    ),
+    CompensationRule(
+        TRIPS,
+        TripAborted,
+        RESERVE_ROOM,
+        on_success=Publish(OUTCOMES, Outcome, lambda tx, event, room: Outcome(f"freed {room and room.price}")),
+    ),
+]
+
+
+class Hotels:
+    """A participant that records its committed effects. Its handlers raise `errors[transaction id]` if that is set."""
+
+    def __init__(self) -> None:
+        self.service = Service[ServiceSettings]("hotels")
+        self.effects: list[str] = []
+        self.errors: dict[str, Exception] = {}
+        self.service.choreography(RULES, coordinator="trips")
+
+        @self.service.action(RESERVE_ROOM)
+        async def reserve(tx: Transaction, request: RoomRequest) -> Reservation:
+            self._apply(tx, "reserve")
+            return Reservation(100 * request.rooms)
+
+        @reserve.compensate
+        async def free(tx: Transaction, result: Reservation) -> None:
+            self._apply(tx, "free")
+
+    def _apply(self, tx: Transaction, effect: str) -> None:
+        tx.after_commit(lambda: self.effects.append(f"{effect} {tx.id}"))
+        if tx.id in self.errors:
+            raise self.errors[tx.id]
+
+    async def deliver(self, *events: tuple[str, object], **options: Any) -> None:
+        await deliver(self.service, TRIPS, *events, **options)
+
+    async def outcomes(self) -> list[str]:
+        return [f"{key} {event.summary}" for key, event in await read_outbox(self.service, OUTCOMES)]
+
+    async def scalar(self, query: str) -> Any:
+        async with self.service.session() as session:
+            return await session.scalar(text(query))
+
+
+@pytest_asyncio.fixture
+async def settings(make_database: DatabaseFactory) -> ServiceSettings:
+    url = await make_database("hotels")
+    await migrate(url)
+    return ServiceSettings(database_url=url, http_port=1, admin_http_port=1)
+
+
+@pytest_asyncio.fixture
+async def hotels(settings: ServiceSettings) -> AsyncIterator[Hotels]:
+    hotels = Hotels()
+    async with hotels.service.running(settings, background_tasks=False):
+        yield hotels
+
+
+async def test_each_event_of_a_batch_gets_its_own_outcome(hotels: Hotels) -> None:
+    hotels.errors["b"] = RejectedError("no rooms", code="sold-out")
+    await hotels.deliver(
+        ("a", TripRequested(2)),
+        ("b", TripRequested()),
+        ("c", TripRequested(rooms=0)),
+        ("d", TripRequested(needs_hotel=False)),
+    )
+    assert hotels.effects == ["reserve a"]
+    assert sorted(await hotels.outcomes()) == ["a reserved for 200", "b sold-out", "c invalid-request"]
+
+
+async def test_duplicates_repeat_the_outcome_but_not_the_effect(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripRequested()), ("a", TripRequested()), ("a", TripAborted()))
+    await hotels.deliver(("a", TripAborted()))
+    assert hotels.effects == ["reserve a", "free a"]
+    assert await hotels.outcomes() == ["a reserved for 100"] * 2 + ["a freed 100"] * 2
+
+
+async def test_a_compensation_that_arrives_first_wins(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripAborted()), ("a", TripRequested()))
+    assert hotels.effects == []
+    assert await hotels.outcomes() == ["a freed None", "a already-compensated"]
+
+
+async def test_a_late_event_starts_no_action_but_still_compensates(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripRequested()), age_seconds=EXPIRY_SECONDS - 1)
+    await hotels.deliver(("a", TripAborted()), ("b", TripRequested()), age_seconds=EXPIRY_SECONDS)
+    assert hotels.effects == ["reserve a", "free a"]
+    assert await hotels.outcomes() == ["a reserved for 100", "a freed 100"]
+
+
+async def test_a_temporary_failure_is_retried_instead_of_published(hotels: Hotels) -> None:
+    hotels.errors["a"] = UnavailableError("the room is locked")
+    with pytest.raises(UnavailableError):
+        await hotels.deliver(("a", TripRequested()))
+    hotels.errors.clear()
+    await hotels.deliver(("a", TripRequested()))
+    assert await hotels.outcomes() == ["a reserved for 100"]
+
+
+async def test_a_rejected_compensation_fails_its_event_and_can_be_retried(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripRequested()))
+    hotels.errors["a"] = RejectedError("the guest has arrived", code="checked-in")
+    with pytest.raises(CompensationRejectedError, match="the guest has arrived"):
+        await hotels.deliver(("a", TripAborted()))
+    hotels.errors.clear()
+    await hotels.deliver(("a", TripAborted()))
+    assert await hotels.outcomes() == ["a reserved for 100", "a freed 100"]
+
+
+async def test_a_command_older_than_the_retention_period_publishes_no_rejection(hotels: Hotels) -> None:
+    await hotels.scalar("INSERT INTO barrier_purge_watermark VALUES ('trip_0', 'trip_2') RETURNING after")
+    await hotels.deliver(("trip_1", TripRequested()), ("trip_1", TripRequested()))
+    assert (hotels.effects, await hotels.outcomes()) == ([], [])
+
+
+async def test_the_outcome_continues_the_trace_and_the_record_names_the_coordinator(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripRequested()), traceparent=f"00-{'a' * 32}-{'1' * 16}-01")
+    assert parse_trace_id(await hotels.scalar("SELECT traceparent FROM outbox")) == "a" * 32
+    assert await hotels.scalar("SELECT coordinator FROM barrier") == "trips"
+
+
+async def test_a_rule_without_an_implementation_stops_the_startup(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("hotels")
+    service.choreography(RULES)
+    with pytest.raises(StartupError, match="reserve-room"):
+        async with service.running(settings):
+            pass
+
+
+def test_rules_must_be_the_services_own_and_unambiguous() -> None:
+    with pytest.raises(ValueError, match="flights cannot run"):
+        Service[ServiceSettings]("flights").choreography(RULES)
+    with pytest.raises(ValueError, match="two rules on TripAborted"):
+        Service[ServiceSettings]("hotels").choreography([*RULES, RULES[1]])
