@@ -12,6 +12,10 @@ from .eventsourcing.events import event as event
 from .messaging.topics import Topic as Topic
 from .participant.action import Action as Action
 from .runtime.settings import ServiceSettings as ServiceSettings
+from .saga.builder import Saga as Saga
+from .saga.coordinator import Coordinator as Coordinator
+from .saga.definition import RetryPolicy as RetryPolicy
+from .saga.run import SagaRun as SagaRun
 from .service.service import Resource as Resource
 from .service.service import Service as Service
 from .transaction import Transaction as Transaction

@@ -9,7 +9,7 @@ from typing import Protocol
 
 from dockyard.errors import InvalidRequestError
 from dockyard.saga import timeline
-from dockyard.saga.definition import Saga, Step
+from dockyard.saga.definition import SagaPlan, Step
 from dockyard.saga.log import StoredSaga
 from dockyard.saga.state_machine import SagaPhase, SagaState, skippable_steps
 from order.saga import CANCELLATION, REMOTE_ACTIONS
@@ -126,7 +126,7 @@ class TransactionSummary:
 class SagaActionTarget:
     """A saga as the target of an admin action: its definition, its stored log and its current state."""
 
-    saga: Saga
+    saga: SagaPlan
     stored: StoredSaga
     state: SagaState
 
@@ -156,7 +156,7 @@ class SagaActionTarget:
         make_command = (
             step.compensation if self.state.phase is SagaPhase.PARKED_COMPENSATING and step.compensation else step.do
         )
-        return make_command(self.stored.instance.input, self.state.results).participant
+        return make_command("", self.stored.instance.input, self.state.results).participant
 
 
 @dataclass(frozen=True, slots=True)

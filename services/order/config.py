@@ -17,12 +17,6 @@ class OrderSettings(ServiceSettings):
         pattern=f"^{KEY_PATTERN}$",
         description="Public key that encrypts card tokens. `dockyard card-keys` generates a key pair.",
     )
-    sagas_in_flight_max: int = Field(
-        default=2000,
-        ge=1,
-        le=100_000,
-        description="Maximum number of sagas in memory. Further sagas wait in the saga log.",
-    )
     orders_in_flight_max: int = Field(
         default=256,
         ge=1,
@@ -42,24 +36,12 @@ class OrderSettings(ServiceSettings):
         le=100_000,
         description="Rate limit: orders per customer in ten seconds.",
     )
-    # Commands that arrive while a batch is in flight share the next batch, so a limit of one gives the largest batches.
-    # Measured: 20 % less CPU per order than with three, and lower latency.
-    participant_batches_in_flight_max: int = Field(
-        default=1,
-        ge=1,
-        le=64,
-        description="Maximum number of command batches in flight to one participant. Compensations and confirms have"
-        " a separate limit of the same size.",
-    )
     choreography_deadline_seconds: float = Field(
         default=DEADLINE_SECONDS,
         gt=0,
         le=86_400,
         description="How long a choreographed checkout may make no progress before it is compensated. If the"
         " compensation stalls for ten times as long, the order is parked.",
-    )
-    audit_trail_timeout_seconds: float = Field(
-        default=0.5, gt=0, le=60, description="How long a timeline waits for each participant's records."
     )
     read_your_writes_timeout_seconds: float = Field(
         default=1,

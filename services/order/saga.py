@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 
 from dockyard.grpc.protobuf_mapping import to_message
-from dockyard.saga.definition import CommandFactory, RetryPolicy, Saga, SagaCommand, Step, StepKind
+from dockyard.saga.definition import CommandFactory, RetryPolicy, SagaCommand, SagaPlan, Step, StepKind
 from dockyard.saga.remote_action import RemoteAction
 from dockyard.saga.tcc import build_tcc_saga
 from dockyard.saga.two_phase_commit import build_two_phase_saga
@@ -60,7 +60,7 @@ def to_checkout_input(order: Order) -> CheckoutSagaInput:
 
 def _local_command(command: str) -> CommandFactory:
     """Return a factory for a saga command that the order service executes itself, such as `confirm-order`."""
-    return lambda saga_input, _: SagaCommand("order", command, saga_input.order_id)
+    return lambda _id, saga_input, _: SagaCommand("order", command, saga_input.order_id)
 
 
 def _get_order_id(saga_input: CheckoutSagaInput | CancellationSagaInput) -> str:
@@ -94,7 +94,7 @@ PLACE_ORDER = Step(
 # The pivot. It is rejected if the checkout was aborted or cancelled first. After it, the checkout never compensates.
 CONFIRM_ORDER = _local_command("confirm-order")
 
-CHECKOUT = Saga(
+CHECKOUT = SagaPlan(
     "checkout",
     steps=(
         PLACE_ORDER,
@@ -116,7 +116,7 @@ CHECKOUT_TWO_PHASE = build_two_phase_saga(
     completion_retry=LONG_RETRY,
 )
 
-CANCELLATION = Saga(
+CANCELLATION = SagaPlan(
     "cancellation",
     steps=(
         Step(

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 
 from dockyard.saga import timeline
 from dockyard.saga.log import StoredSaga
+from dockyard.saga.state_machine import fold
 from order.choreography import COMPENSATION_EVENTS, CONSUMED_EVENTS, ChoreographyStage
 from order.domain import (
     ABANDONED_AFTER_SECONDS,
@@ -143,7 +144,7 @@ def _get_progress(facts: LocalTimelineData, entries: Sequence[TimelineEntry], no
 
 def _saga_progress(saga: StoredSaga) -> CheckoutProgress:
     state, awaited = (
-        timeline.describe_state(saga.records),
+        timeline.describe_state(fold(record.entry for record in saga.records)),
         timeline.describe_wait(SAGAS[saga.instance.saga], saga.records),
     )
     if not awaited:
@@ -219,7 +220,7 @@ def _saga_log_entries(saga: StoredSaga) -> list[TimelineEntry]:
 def _participants_by_step(saga: StoredSaga) -> dict[str, str]:
     """Map each step name of a saga to the participant that executes the step."""
     steps = SAGAS[saga.instance.saga].steps
-    return {step.name: step.do(saga.instance.input, {}).participant for step in steps}
+    return {step.name: step.do("", saga.instance.input, {}).participant for step in steps}
 
 
 def _consumed_entry(message: ChoreographyLogEntry) -> TimelineEntry:

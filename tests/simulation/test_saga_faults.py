@@ -16,7 +16,7 @@ import pytest
 from dockyard.cluster.lease_store import Member
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.saga.definition import RetryPolicy, Saga, SagaCommand, Step, StepKind
+from dockyard.saga.definition import RetryPolicy, SagaCommand, SagaPlan, Step, StepKind
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.log import LogAppendRequest, SagaInstance, SagaLog, StoredSaga
 from dockyard.saga.log_entries import Ended
@@ -43,7 +43,7 @@ def _undoable(name: str, group: str = "") -> Step:
     return Step(name, command(name), command(f"undo-{name}"), retry=SHORT_RETRY, undo_retry=LONG_RETRY, group=group)
 
 
-CHECKOUT = Saga(
+CHECKOUT = SagaPlan(
     "checkout",
     (
         _undoable("deduct"),

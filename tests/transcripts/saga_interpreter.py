@@ -25,7 +25,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from dockyard.saga import timeline
-from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, SagaCommand, Step, StepKind
+from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaCommand, SagaPlan, Step, StepKind
 from dockyard.saga.log import LogRecord
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -57,7 +57,7 @@ NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 
 class SagaTranscriptInterpreter:
     def __init__(self) -> None:
-        self._saga = Saga("none", (Step("none", _command, _command),))
+        self._saga = SagaPlan("none", (Step("none", _command, _command),))
         self._log: list[AnyLogEntry] = []
         self._saved = 0
         self._pending: dict[str, RunStepInstruction | UndoStepInstruction] = {}
@@ -65,7 +65,7 @@ class SagaTranscriptInterpreter:
 
     def __call__(self, inputs: list[str]) -> list[str]:
         if inputs[0] == "saga":
-            self._saga = Saga("demo", tuple(_parse_step(line) for line in inputs[1:]))
+            self._saga = SagaPlan("demo", tuple(_parse_step(line) for line in inputs[1:]))
             self._log = [Started()]
             return self._advance()
         return [line for input_line in inputs for line in self._handle_input(input_line)]
@@ -149,7 +149,7 @@ def _parse_step(line: str) -> Step:
     )
 
 
-def _command(_: Any, __: Mapping[str, Any]) -> SagaCommand:
+def _command(_id: str, _: Any, __: Mapping[str, Any]) -> SagaCommand:
     return SagaCommand("shop", "command", "t1")
 
 

@@ -160,6 +160,7 @@ _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
         "Only the coordinator's own step remains, and it cannot be skipped. Retry or close the transaction.",
         RELOAD_STATE,
     ),
+    "pivot-reached": ProblemType("The transaction has reached its pivot and cannot be compensated.", RELOAD_STATE),
     "pivot-not-skippable": ProblemType(
         "The transaction is waiting for its pivot step, which decides the outcome and cannot be skipped. Retry it.",
         RELOAD_STATE,
@@ -181,7 +182,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     ),
     "lease-store-unavailable": ProblemType("The store that holds the replicas' leases is unavailable.", RETRY),
     "history-unreadable": ProblemType(
-        "This replica cannot read the aggregate's history. A newer version may have written it.", RETRY
+        "This replica cannot read the history of the aggregate or saga. A newer version may have written it.", RETRY
     ),
     "in-doubt": ProblemType("It is not yet known whether the request took effect.", CHECK_OUTCOME),
     "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),

@@ -3,8 +3,11 @@
 Time and randomness are arguments; `dockyard.runtime.clock.IdGenerator` supplies them.
 """
 
+import re
+
 RANDOM_BYTES = 10
 _TIMESTAMP_LIMIT = 1 << 48
+_ID_PATTERN = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,30}_[0-9a-f]{12}7[0-9a-f]{19}")
 
 
 def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
@@ -19,6 +22,11 @@ def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
     version_and_high = 0x7000 | (value >> 68 & 0x0FFF)
     variant_and_low = 0x8000_0000_0000_0000 | (value & 0x3FFF_FFFF_FFFF_FFFF)
     return f"{prefix}_{at_unix_ms:012x}{version_and_high:04x}{variant_and_low:016x}"
+
+
+def is_sortable_id(value: str) -> bool:
+    """Return whether a string has the form of a result of `sortable_id`."""
+    return _ID_PATTERN.fullmatch(value) is not None
 
 
 def min_id_at(prefix: str, at_unix_ms: int) -> str:

@@ -1,7 +1,8 @@
-"""Declarative saga definitions: steps with their actions, compensations, retry policies and timeouts.
+"""The plan that the executor runs for a saga: steps with their actions, compensations, retry policies and timeouts.
 
-A definition is validated when it is created. The step kinds follow Garcia-Molina and Salem, "Sagas", SIGMOD 1987, and
-Richardson, "Microservices Patterns", ch. 4. See docs/coordination.md and ADR 5.
+`dockyard.saga.compiler` builds it from a `Saga`, and it is validated when it is created. The step kinds follow
+Garcia-Molina and Salem, "Sagas", SIGMOD 1987, and Richardson, "Microservices Patterns", ch. 4. See docs/coordination.md
+and ADR 5.
 """
 
 import math
@@ -47,7 +48,7 @@ class InvalidSagaDefinitionError(ValueError):
 
 
 class SagaCommand(msgspec.Struct, frozen=True):
-    """A saga's request to a participating service to apply, confirm or compensate one action, such as a charge.
+    """A saga's request to a participating service to apply, confirm or compensate one action.
 
     Attributes:
         participant: The name of the participant that receives the command.
@@ -71,16 +72,19 @@ class SagaCommand(msgspec.Struct, frozen=True):
         return f"{self.operation} {self.name}"
 
 
-# Builds a command from the saga's input and the results of the completed steps, keyed by step name.
-CommandFactory = Callable[[Any, Mapping[str, Any]], SagaCommand]
+# Builds a command from the saga's id, its input and the results of the completed steps, keyed by step name.
+CommandFactory = Callable[[str, Any, Mapping[str, Any]], SagaCommand]
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
     """The retry policy of a saga step: exponential backoff from `first_delay_seconds` to `delay_seconds_max`.
 
-    `attempts_max` limits the attempts that fail at a reachable participant. Before the pivot it also limits, with a
-    separate count, the attempts that find the participant unreachable.
+    Attributes:
+        attempts_max: The number of attempts that may fail at a reachable participant. Before the pivot it also limits,
+            with a separate count, the attempts that find the participant unreachable.
+        first_delay_seconds: The delay before the second attempt. Each further delay is twice as long.
+        delay_seconds_max: The longest delay.
     """
 
     attempts_max: int = 10
@@ -110,7 +114,7 @@ class Step:
         timeout_seconds: The timeout of each attempt.
         group: Adjacent steps with the same non-empty group run in parallel.
         do_verb: The prefix of the action's span name.
-        undo_verb: The prefix of the compensation's span name, as in `compensate charge`.
+        undo_verb: The prefix of the compensation's span name, as in `compensate reserve-room`.
     """
 
     name: str
@@ -134,8 +138,8 @@ StepGroup = tuple[Step, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Saga:
-    """A saga definition: compensatable steps, then at most one pivot, then retriable steps.
+class SagaPlan:
+    """The plan of a saga: compensatable steps, then at most one pivot, then retriable steps.
 
     Attributes:
         name: The name under which instances are stored.
@@ -182,11 +186,11 @@ def _group_key(step: Step) -> tuple[str, str]:
     return (step.group, "") if step.group else ("", step.name)
 
 
-def _find_problems(saga: Saga) -> list[str]:
+def _find_problems(saga: SagaPlan) -> list[str]:
     return [*_find_structure_problems(saga), *(problem for step in saga.steps for problem in _find_step_problems(step))]
 
 
-def _find_structure_problems(saga: Saga) -> list[str]:
+def _find_structure_problems(saga: SagaPlan) -> list[str]:
     names = [step.name for step in saga.steps]
     order = [list(StepKind).index(step.kind) for step in saga.steps]
     groups = saga.groups()

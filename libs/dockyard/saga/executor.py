@@ -30,7 +30,7 @@ from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import declare, failpoint
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
-from dockyard.saga.definition import Saga, SagaCommand, Step
+from dockyard.saga.definition import SagaCommand, SagaPlan, Step
 from dockyard.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
 from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog
 from dockyard.saga.log_entries import (
@@ -102,7 +102,7 @@ class _SagaRunState:
     """
 
     instance: SagaInstance
-    saga: Saga
+    saga: SagaPlan
     owner_token: int
     is_takeover: bool
     started_at: float
@@ -126,7 +126,7 @@ LEASE_EXPIRED, TAKEN_OVER = "lease-expired", "taken-over"
 SagaStopHook = Callable[[SagaInstance, SagaState], None]
 
 
-def saga_failpoints(saga: Saga) -> tuple[str, ...]:
+def saga_failpoints(saga: SagaPlan) -> tuple[str, ...]:
     """Return the names of a saga's failpoints (fault injection hooks), around each step call and log write."""
     writes = tuple(f"saga.{when}-write:{write}" for write in DURABLE_WRITES for when in ("before", "after"))
     return (*call_failpoints(saga), *writes)
@@ -145,12 +145,13 @@ class SagaExecutor:
         clock: The source of time and delays.
         in_flight_max: The maximum number of sagas that this process runs at once.
         on_stop: Called when a saga has ended or is parked, after that entry is durable.
+        is_awaited: Returns whether a request waits for a saga to end, given the saga's id.
         committer: Commits a step together with its log entries, if both are in the same database.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  (independent keyword-only options)
         self,
-        sagas: Mapping[str, Saga],
+        sagas: Mapping[str, SagaPlan],
         participants: Mapping[str, SagaParticipant],
         saga_log: SagaLog,
         membership: ClusterMembership,
@@ -158,6 +159,7 @@ class SagaExecutor:
         *,
         in_flight_max: int = IN_FLIGHT_MAX,
         on_stop: SagaStopHook = lambda instance, state: None,
+        is_awaited: Callable[[str], bool] = lambda saga_id: False,
         committer: LocalStepCommitter | None = None,
     ) -> None:
         for saga in sagas.values():
@@ -179,6 +181,7 @@ class SagaExecutor:
         self._name = IdGenerator(clock).new("run")
         self._in_flight_max = in_flight_max
         self._on_stop = on_stop
+        self._is_awaited = is_awaited
         self._committer = committer
         self._runs: dict[str, _SagaRunState] = {}
         self._ending_count = 0
@@ -363,7 +366,7 @@ class SagaExecutor:
         metrics.SAGAS_RUNNING.set(len(self._runs))
         self._group.create_task(self._drive(run, records))
 
-    def _find_definition(self, instance: SagaInstance) -> Saga | None:
+    def _find_definition(self, instance: SagaInstance) -> SagaPlan | None:
         """Return the definition that a saga instance started with, or None if this process does not have it.
 
         The saga then waits for a replica that has the definition.
@@ -478,7 +481,7 @@ class SagaExecutor:
     def _build_command(self, run: _SagaRunState, step: Step, operation: Operation) -> SagaCommand:
         make_command = step.do if operation is Operation.DO else step.compensation
         assert make_command is not None, f"step {step.name} has no compensation"
-        return make_command(run.instance.input, run.state.results)
+        return make_command(run.instance.saga_id, run.instance.input, run.state.results)
 
     async def _commit_locally(
         self, run: _SagaRunState, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]
@@ -545,11 +548,12 @@ class SagaExecutor:
     async def _write_final_entry(self, run: _SagaRunState) -> None:
         """Write the log entry that ends a saga, delaying it to share a batch with another running saga's write.
 
-        No client waits for this entry. If all running sagas are ending, it is written at once.
+        It is written at once if a request waits for it, or if all running sagas are ending.
         """
         self._ending_count += 1
         try:
-            await self._writer.submit(run, lazy=self._ending_count < len(self._runs))
+            lazy = self._ending_count < len(self._runs) and not self._is_awaited(run.instance.saga_id)
+            await self._writer.submit(run, lazy=lazy)
         finally:
             self._ending_count -= 1
 

@@ -16,14 +16,14 @@ NO_RESPONSE_CODES = frozenset(
 class FailureClassifier:
     """A classifier that distinguishes a participant outage from a failure of a single transaction.
 
-    It tracks when each call, such as `charge.do`, last got a response for any transaction.
+    It tracks when each call, such as `reserve-room.do`, last got a response for any transaction.
     """
 
     def __init__(self) -> None:
         self._last_response_at: dict[str, float] = {}
 
     def record_response(self, call: str, now: float) -> None:
-        """Record the time (monotonic seconds) at which a service last responded to a saga call, such as `charge.do`.
+        """Record the time (monotonic seconds) at which a service last responded to a saga call.
 
         `classify` uses it to tell an outage from a timeout that affects only one transaction.
         """

@@ -28,12 +28,13 @@ class SagaInstance(msgspec.Struct, frozen=True):
         saga_id: The unique id of the instance.
         saga: The name of the definition.
         version: The version of the definition.
-        input: The value that the steps build their commands from.
+        input: The value that the steps build their commands from, as built-in types.
         traceparent: The W3C trace context of the request that started the saga.
         started_at: When the saga was created.
         trace_context: The request's full context, with tracestate and baggage. It is not stored.
         owner_token: The fencing token of the process that may write the saga's log (`dockyard.cluster`). With 0, any
             process may take the saga over.
+        sensitive: The top-level keys that are erased from the stored input when the saga ends. It is not loaded.
     """
 
     saga_id: str
@@ -44,6 +45,7 @@ class SagaInstance(msgspec.Struct, frozen=True):
     started_at: datetime
     trace_context: Context | None = None
     owner_token: int = 0
+    sensitive: tuple[str, ...] = ()
 
 
 class LogRecord(msgspec.Struct, frozen=True):

@@ -121,7 +121,7 @@ class UndoFailed(BaseLogEntry, frozen=True, tag="UndoFailed"):
 class CancelRequested(BaseLogEntry, frozen=True, tag="CancelRequested"):
     """A saga log entry recording a request to cancel the saga.
 
-    `code` distinguishes a customer's request from an operator's.
+    `code` tells who requested it, for example a client or an operator.
     """
 
     reason: str

@@ -40,7 +40,11 @@ SAGA_DDL = (
         updated_at timestamptz NOT NULL,
         outcome text COLLATE "C" NOT NULL DEFAULT '',
         parked_reason text COLLATE "C" NOT NULL DEFAULT '',
-        owner_token bigint NOT NULL DEFAULT 0
+        owner_token bigint NOT NULL DEFAULT 0,
+        sensitive text[] COLLATE "C" NOT NULL DEFAULT '{}',
+        decision text COLLATE "C" NOT NULL DEFAULT '' CHECK (decision IN ('', 'commit', 'abort')),
+        abort_code text COLLATE "C" NOT NULL DEFAULT '',
+        abort_message text COLLATE "C" NOT NULL DEFAULT ''
     ) WITH (fillfactor = 70)
     """,
     "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'compensating')",
@@ -60,14 +64,16 @@ SAGA_DDL = (
 # Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
 INSERT_SAGAS = text(
     """
-    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token)
-    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token
-      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens)
-           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token)
+    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token, sensitive)
+    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token,
+           string_to_array(sensitive, ',')
+      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens, :sensitive)
+           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token, sensitive)
     ON CONFLICT (saga_id) DO NOTHING
+    RETURNING saga_id
     """
 ).bindparams(
-    *text_arrays("saga_ids", "sagas", "inputs", "traceparents"),
+    *text_arrays("saga_ids", "sagas", "inputs", "traceparents", "sensitive"),
     *integer_arrays("versions"),
     *timestamp_arrays("started_at"),
     *bigint_arrays("owner_tokens"),
@@ -96,13 +102,13 @@ SELECT_FENCED_OFF = text(
     """
 ).bindparams(*text_arrays("saga_ids"), *bigint_arrays("owner_tokens"))
 
-# Updates the status and the owner. An ended saga makes no more payments, so the card is removed from its input.
+# Updates the status and the owner. An ended saga sends no more commands, so its sensitive fields are erased.
 SET_STATUS = text(
     """
     UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
                      parked_reason = new.parked_reason, owner_token = new.owner_token,
                      updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
-                     input = CASE new.status WHEN 'ended' THEN input - 'card' ELSE input END
+                     input = CASE new.status WHEN 'ended' THEN input - sensitive ELSE input END
       FROM unnest(:saga_ids, :statuses, :outcomes, :reasons, :times, :owner_tokens)
            AS new (saga_id, status, outcome, parked_reason, at, owner_token)
      WHERE sagas.saga_id = new.saga_id
@@ -153,30 +159,30 @@ DECODE_ERRORS = (LookupError, msgspec.MsgspecError)
 log = get_logger(__name__)
 
 
-async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> None:
-    """Insert new sagas in the caller's transaction, ignoring those that already exist.
+async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> list[SagaInstance]:
+    """Insert sagas in the caller's transaction, and return those whose ids were not in use.
 
     Pass them to `SagaExecutor.start` after the transaction has committed.
     """
-    if instances:
-        await connection.execute(
-            INSERT_SAGAS,
-            {
-                "saga_ids": [instance.saga_id for instance in instances],
-                "sagas": [instance.saga for instance in instances],
-                "versions": [instance.version for instance in instances],
-                "inputs": [msgspec.json.encode(instance.input).decode() for instance in instances],
-                "traceparents": [instance.traceparent for instance in instances],
-                "started_at": [instance.started_at for instance in instances],
-                "owner_tokens": [instance.owner_token for instance in instances],
-            },
-        )
+    first_by_id = {instance.saga_id: instance for instance in reversed(instances)}
+    unique = list(reversed(first_by_id.values()))
+    columns = {
+        "saga_ids": [instance.saga_id for instance in unique],
+        "sagas": [instance.saga for instance in unique],
+        "versions": [instance.version for instance in unique],
+        "inputs": [msgspec.json.encode(instance.input).decode() for instance in unique],
+        "traceparents": [instance.traceparent for instance in unique],
+        "started_at": [instance.started_at for instance in unique],
+        "owner_tokens": [instance.owner_token for instance in unique],
+        "sensitive": [",".join(instance.sensitive) for instance in unique],
+    }
+    return [first_by_id[saga_id] for saga_id in (await connection.execute(INSERT_SAGAS, columns)).column()]
 
 
 async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
     """Append records to saga logs and update each saga's status and owner, in the caller's transaction.
 
-    When a saga ends, the payment card is removed from its stored input.
+    When a saga ends, its sensitive fields are removed from its stored input.
 
     Raises:
         LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.
@@ -264,7 +270,7 @@ class PostgresSagaLog:
         input_types: The type to decode each saga's input into, by the name of the saga's definition.
     """
 
-    def __init__(self, database: Database, input_types: Mapping[str, type]) -> None:
+    def __init__(self, database: Database, input_types: Mapping[str, type] | None = None) -> None:
         self._database = database
         self._input_types = input_types
         self._unreadable: set[tuple[str, int]] = set()
@@ -316,5 +322,5 @@ class PostgresSagaLog:
     def _decode_instance(
         self, saga_id: str, saga: str, version: int, _: str, body: str, traceparent: str, at: Any, owner_token: int
     ) -> SagaInstance:
-        saga_input: Any = msgspec.json.decode(body, type=self._input_types[saga])
+        saga_input: Any = msgspec.json.decode(body, type=self._input_types[saga] if self._input_types else Any)
         return SagaInstance(saga_id, saga, version, saga_input, traceparent, at, owner_token=owner_token)

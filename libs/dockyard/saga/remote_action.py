@@ -41,7 +41,7 @@ class RemoteAction:
     def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
         """Return a factory for the saga command that asks a service to apply, reserve or prepare its action."""
 
-        def make_command(saga_input: Any, _: Mapping[str, Any]) -> SagaCommand:
+        def make_command(_id: str, saga_input: Any, _: Mapping[str, Any]) -> SagaCommand:
             return SagaCommand(
                 self.participant,
                 self.name,
@@ -66,7 +66,7 @@ class RemoteAction:
         return self._finalise(Operation.UNDO, mode)
 
     def _finalise(self, operation: Operation, mode: ExecutionMode) -> CommandFactory:
-        return lambda saga_input, _: SagaCommand(
+        return lambda _id, saga_input, _: SagaCommand(
             self.participant,
             self.name,
             self.get_transaction_id(saga_input),

@@ -19,7 +19,7 @@ With it the saga does not compensate while the pivot's outcome is unknown.
 
 An attempt that finds the participant unreachable never counts as a failure, so an outage does not use up the retries
 that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
-`Saga.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
+`SagaPlan.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
 
 See docs/coordination.md and ADR 9.
 """
@@ -31,7 +31,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from dockyard.saga.definition import RetryPolicy, Saga, Step, StepGroup, StepKind
+from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     BaseLogEntry,
@@ -311,7 +311,7 @@ def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, S
     return {**steps, step: replace(steps.get(step, _NOT_STARTED), **changes)}
 
 
-def skippable_steps(saga: Saga, state: SagaState) -> tuple[str, ...]:
+def skippable_steps(saga: SagaPlan, state: SagaState) -> tuple[str, ...]:
     """Return the names of the steps of a parked saga that an operator may skip, stuck steps first.
 
     The pivot can never be skipped, nor can a later step until the pivot is done. Only the pivot's participant can
@@ -334,7 +334,7 @@ def skippable_steps(saga: Saga, state: SagaState) -> tuple[str, ...]:
     return tuple(step.name for step, stuck in sorted(remaining, key=lambda candidate: not candidate[1]))
 
 
-def current_step(saga: Saga, state: SagaState) -> str:
+def current_step(saga: SagaPlan, state: SagaState) -> str:
     """Return the name of the step that a saga is executing or compensating, preferring a stuck step.
 
     Returns an empty string if the saga has ended or only has to write its last log entry.
@@ -353,7 +353,7 @@ def current_step(saga: Saga, state: SagaState) -> str:
     return max(remaining, key=lambda step: state.step_state(step.name).undo_failures).name if remaining else ""
 
 
-def next_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def next_actions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     """Return a saga's next actions: attempts to run in parallel, or a single log entry to write.
 
     The result is empty if the saga is parked or has ended.
@@ -367,7 +367,7 @@ def next_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...
             return ()
 
 
-def _forward_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _forward_actions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     group = _current_group(saga, state)
     if group is None:
         return (WriteLogInstruction(Ended(COMPLETED)),)
@@ -383,7 +383,7 @@ def _forward_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction,
     )
 
 
-def _current_group(saga: Saga, state: SagaState) -> StepGroup | None:
+def _current_group(saga: SagaPlan, state: SagaState) -> StepGroup | None:
     """Return a saga's first group of parallel steps that is not yet done, or None if all steps are done."""
     for group in saga.groups():
         for step in group:
@@ -396,7 +396,7 @@ def _has_begun(group: StepGroup, state: SagaState) -> bool:
     """Return whether a saga has progressed far enough to act on a cancellation.
 
     The first step is attempted even if the saga is already cancelled, because its compensation closes the record that
-    the saga was started for, such as the order.
+    the saga was started for.
     """
     return bool(state.steps) or state.log_may_lag or group[0].kind is not StepKind.COMPENSATABLE
 
@@ -439,7 +439,7 @@ def _delay_seconds(retry: RetryPolicy, step_state: StepState, attempt: int) -> f
     return retry.delay_seconds_max if step_state.unreachable else retry.delay_seconds(attempt)
 
 
-def _compensating_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _compensating_actions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     for group in reversed(_reached_groups(saga, state)):
         remaining = [step for step in group if _needs_undo(saga, step, state)]
         exhausted = next(
@@ -455,7 +455,7 @@ def _compensating_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruc
     return (WriteLogInstruction(Ended(COMPENSATED)),)
 
 
-def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
+def _reached_groups(saga: SagaPlan, state: SagaState) -> tuple[StepGroup, ...]:
     """Return the groups of steps that a compensating saga may have started, and so may have to compensate.
 
     After a takeover the log may be incomplete, so these are all groups, even those after a rejected step. A prepare may
@@ -469,13 +469,13 @@ def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
     return saga.groups()[: last + 1]
 
 
-def _needs_undo(saga: Saga, step: Step, state: SagaState) -> bool:
+def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:
     """Return whether a saga step may have taken effect and still has to be compensated.
 
     A step whose outcome is unknown is compensated, because participants safely ignore the compensation of an action
     that never ran. A rejected step is not. Neither is a step whose attempts were all unavailable: it had no effect, and
     its participant may be down for long. The first group counts as applied, because its compensation closes a record
-    that existed before the saga ran, such as the order.
+    that existed before the saga ran.
     """
     step_state = state.step_state(step.name)
     may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or step in saga.groups()[0]

@@ -11,7 +11,7 @@ from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
-from dockyard.saga.definition import CommandFactory, Saga, SagaCommand, Step
+from dockyard.saga.definition import CommandFactory, SagaCommand, SagaPlan, Step
 from dockyard.saga.failure_classifier import FailureClassifier
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import AnyLogEntry, FaultKind, StepDone, StepFailed, StepRejected, UndoDone, UndoFailed
@@ -54,7 +54,7 @@ class SagaParticipant(Protocol):
         ...
 
 
-def call_failpoints(saga: Saga) -> tuple[str, ...]:
+def call_failpoints(saga: SagaPlan) -> tuple[str, ...]:
     """Return the names of the failpoints (fault injection hooks) around each call that a saga's steps make."""
     calls = [f"{step.name}.do" for step in saga.steps]
     calls += [f"{step.name}.undo" for step in saga.steps if step.compensation]
@@ -70,7 +70,7 @@ class StepInvoker:
         self._classifier = FailureClassifier()
 
     async def attempt(
-        self, instance: SagaInstance, saga: Saga, state: SagaState, action: RunStepInstruction | UndoStepInstruction
+        self, instance: SagaInstance, saga: SagaPlan, state: SagaState, action: RunStepInstruction | UndoStepInstruction
     ) -> AnyLogEntry:
         """Make one attempt of a step's action or compensation, and return the outcome as a saga log entry.
 
@@ -118,7 +118,7 @@ class StepInvoker:
         call_name = f"{step.name}.{context.operation}"
         failpoint(f"saga.before-call:{call_name}")
         try:
-            result = await self._execute(make_command, instance.input, state.results, step.timeout_seconds, context)
+            result = await self._execute(make_command, instance, state.results, step.timeout_seconds, context)
             self._classifier.record_response(call_name, self._clock.monotonic())
             return result
         except DockyardError as error:
@@ -130,7 +130,7 @@ class StepInvoker:
     async def _execute(
         self,
         make_command: CommandFactory,
-        body: Any,
+        instance: SagaInstance,
         results: Mapping[str, Any],
         timeout_seconds: float,
         context: CommandContext,
@@ -142,7 +142,7 @@ class StepInvoker:
         """
         try:
             async with asyncio.timeout(timeout_seconds):
-                command = make_command(body, results)
+                command = make_command(instance.saga_id, instance.input, results)
                 result = await self._participants[command.participant].execute(command, context)
             return msgspec.to_builtins(result)
         except TimeoutError:

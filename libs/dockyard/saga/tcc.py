@@ -10,7 +10,7 @@ See docs/coordination.md, and Pardon and Pautasso, "Atomic Distributed Transacti
 from collections.abc import Sequence
 
 from dockyard.participant.barrier import ExecutionMode
-from dockyard.saga.definition import CommandFactory, RetryPolicy, Saga, Step, StepKind
+from dockyard.saga.definition import CommandFactory, RetryPolicy, SagaPlan, Step, StepKind
 from dockyard.saga.remote_action import RemoteAction
 
 
@@ -22,7 +22,7 @@ def build_tcc_saga(
     *,
     try_retry: RetryPolicy,
     completion_retry: RetryPolicy,
-) -> Saga:
+) -> SagaPlan:
     """Build the saga definition that runs the given actions as a try-confirm-cancel (TCC) transaction.
 
     Args:
@@ -62,4 +62,4 @@ def build_tcc_saga(
         for action in actions
     ]
     pivot = Step("decide-confirm", do=decision, kind=StepKind.PIVOT, retry=completion_retry)
-    return Saga(name, steps=(first_step, *tries, pivot, *confirms))
+    return SagaPlan(name, steps=(first_step, *tries, pivot, *confirms))

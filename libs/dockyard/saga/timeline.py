@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from dockyard.saga.definition import Saga
+from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import LogRecord
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -28,6 +28,7 @@ from dockyard.saga.log_entries import (
 from dockyard.saga.state_machine import (
     ExecutorInstruction,
     RunStepInstruction,
+    SagaState,
     UndoStepInstruction,
     WriteLogInstruction,
     fold,
@@ -54,9 +55,8 @@ def to_events(records: Sequence[LogRecord]) -> list[TimelineEvent]:
     return [TimelineEvent(record.at, *_describe_entry(record.entry)) for record in records]
 
 
-def describe_state(records: Sequence[LogRecord]) -> str:
+def describe_state(state: SagaState) -> str:
     """Return a saga's status as one word: running, compensating, parked, completed, compensated or forced."""
-    state = fold(record.entry for record in records)
     if state.outcome is not None:
         return state.outcome
     if state.parked is not None:
@@ -64,7 +64,7 @@ def describe_state(records: Sequence[LogRecord]) -> str:
     return "compensating" if state.undo is not None else "running"
 
 
-def describe_wait_since(saga: Saga, records: Sequence[LogRecord]) -> str:
+def describe_wait_since(saga: SagaPlan, records: Sequence[LogRecord]) -> str:
     """Describe what a saga is waiting for and since when, or return an empty string if it has ended."""
     blocker, colon, reason = describe_wait(saga, records).partition(": ")
     since = f" since {last_progress_at(records).isoformat(timespec='milliseconds')}" if blocker and records else ""
@@ -76,8 +76,8 @@ def last_progress_at(records: Sequence[LogRecord]) -> datetime:
     return next((record.at for record in reversed(records) if not isinstance(record.entry, TakenOver)), records[0].at)
 
 
-def describe_wait(saga: Saga, records: Sequence[LogRecord]) -> str:
-    """Describe what a saga is waiting for, such as "charge (attempt 2)".
+def describe_wait(saga: SagaPlan, records: Sequence[LogRecord]) -> str:
+    """Describe what a saga is waiting for, such as "reserve-room (attempt 2)".
 
     Returns an empty string if the saga has ended.
     """

@@ -12,7 +12,7 @@ docs/coordination.md and ADR 10.
 from collections.abc import Sequence
 
 from dockyard.participant.barrier import ExecutionMode
-from dockyard.saga.definition import CommandFactory, RetryPolicy, Saga, Step, StepKind
+from dockyard.saga.definition import CommandFactory, RetryPolicy, SagaPlan, Step, StepKind
 from dockyard.saga.remote_action import RemoteAction
 
 # The number of 2PC transactions that one process runs at once. Each holds locks while it runs, even while it waits for
@@ -29,7 +29,7 @@ def build_two_phase_saga(
     *,
     prepare_retry: RetryPolicy,
     completion_retry: RetryPolicy,
-) -> Saga:
+) -> SagaPlan:
     """Build the saga definition that runs the given actions as a two-phase commit transaction.
 
     At most `CONCURRENCY_MAX` instances run at once in a process.
@@ -69,4 +69,4 @@ def build_two_phase_saga(
         for action in actions
     ]
     pivot = Step("decide-commit", do=decision, kind=StepKind.PIVOT, retry=completion_retry)
-    return Saga(name, steps=(first_step, *prepares, pivot, *commits), concurrency_max=CONCURRENCY_MAX)
+    return SagaPlan(name, steps=(first_step, *prepares, pivot, *commits), concurrency_max=CONCURRENCY_MAX)

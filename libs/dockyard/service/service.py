@@ -64,11 +64,19 @@ from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare
 from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ServiceSettings
+from dockyard.saga.admin.grpc_api import TRANSACTION_SERVICE, TransactionServicer
+from dockyard.saga.admin.http_api import transaction_router
+from dockyard.saga.admin.types import TransactionSource
+from dockyard.saga.builder import Saga
+from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas
+from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition
 from dockyard.transaction import Transaction
 from dockyard.v1 import projections_pb2_grpc
+from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
 from dockyard.v1.messages_pb2_grpc import add_MessageServiceServicer_to_server
 from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
+from dockyard.v1.transactions_pb2_grpc import add_TransactionServiceServicer_to_server
 
 S = typing_extensions.TypeVar("S", bound=ServiceSettings, default=ServiceSettings)
 T = TypeVar("T")
@@ -279,6 +287,36 @@ class Service(Generic[S]):
             return command
 
         return register
+
+    def coordinator(self, *sagas: Saga[Any], transactions: TransactionSource | None = None) -> Coordinator:
+        """Run sagas on this service, and return the object that starts, aborts and awaits them.
+
+        This adds the executor, its lease and the takeover of failed replicas' sagas, the responses to participants with
+        expired holds, the admin API at `/v1/transactions`, backlog metrics, and the purge of ended sagas. Call it once,
+        after all steps are declared.
+
+        Args:
+            *sagas: Every saga and variant, including older versions that may still have unfinished instances.
+            transactions: Adds transactions that have no saga to the admin API.
+
+        Raises:
+            InvalidSagaDefinitionError: If a saga's declaration is invalid.
+        """
+        if any(servicer.name == COORDINATOR_SERVICE for servicer in self._servicers):
+            raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas in one call")
+        compiled = compile_sagas(sagas)
+        running = self.resource(lambda context: RunningCoordinator(context, compiled, transactions))
+        self.admin_app.include_router(transaction_router(lambda: running().admin))
+        self.add_servicer(
+            COORDINATOR_SERVICE, lambda: OutcomeServicer(running().outcomes), add_CoordinatorServiceServicer_to_server
+        )
+        self.add_servicer(
+            TRANSACTION_SERVICE,
+            lambda: TransactionServicer(running().admin),
+            add_TransactionServiceServicer_to_server,
+            admin=True,
+        )
+        return Coordinator(compiled, running)
 
     def publishes(self, *topics: Topic) -> None:
         """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.

@@ -15,7 +15,7 @@ from dockyard.db.database import Database
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.runtime.clock import Clock
 from dockyard.saga import timeline
-from dockyard.saga.definition import Saga
+from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, SagaLog, StoredSaga
 from dockyard.saga.state_machine import SagaPhase, SagaState, current_step, fold
 from dockyard.validation import TRANSACTION_ID
@@ -106,7 +106,7 @@ class PostgresAdminQueries:
     def __init__(
         self,
         database: Database,
-        sagas: Mapping[str, Saga],
+        sagas: Mapping[str, SagaPlan],
         saga_log: SagaLog,
         queries: PostgresOrderQueries,
         clock: Clock,

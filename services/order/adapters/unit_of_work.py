@@ -150,6 +150,7 @@ class PostgresSagaRepository:
                 now,
                 start.trace_context,
                 self._fencing_token,
+                ("card",),
             )
             for start in starts
         ]

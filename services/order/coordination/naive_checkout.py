@@ -88,7 +88,7 @@ class NaiveCheckoutRunner:
     async def _call_participants(self, checkout: CheckoutSagaInput) -> None:
         """Call inventory, payment and shipping in turn for a naive checkout, and raise at the first failure."""
         for step in STEPS:
-            command = step.do(checkout, {})
+            command = step.do("", checkout, {})
             deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())
             context = CommandContext(checkout.order_id, step.name, "do", 1, deadline)
             try:

@@ -13,7 +13,7 @@ from itertools import product
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.saga import state_machine
-from dockyard.saga.definition import Saga
+from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -73,7 +73,7 @@ class ProtocolOverrides:
     The defaults match production.
     """
 
-    next_actions: Callable[[Saga, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
+    next_actions: Callable[[SagaPlan, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
     resolve: Callable[[Order], tuple[Order, TransactionOutcome]] = order_state_transitions.resolve
     logs_the_decision: bool = True
@@ -94,8 +94,8 @@ class CoordinatorModel:
 
     def __init__(
         self,
-        checkout: Saga,
-        cancellation: Saga | None,
+        checkout: SagaPlan,
+        cancellation: SagaPlan | None,
         budget: FaultBudget,
         rules: ProtocolOverrides,
         behaviours: tuple[ParticipantBehaviour, ...] = (),
@@ -328,7 +328,7 @@ class CoordinatorModel:
         step = saga.step(action.step)
         make = step.do if isinstance(action, RunStepInstruction) else step.compensation
         assert make is not None
-        command = make(CHECKOUT_INPUT, {})
+        command = make("", CHECKOUT_INPUT, {})
         if command.participant == "order":
             return self._network.bit(CommandMessage(ORDER, Operation.DO, ExecutionMode.IMMEDIATE, command.name))
         return self._network.bit(

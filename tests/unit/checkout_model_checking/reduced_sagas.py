@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from dockyard.saga.definition import RetryPolicy, Saga, StepKind
+from dockyard.saga.definition import RetryPolicy, SagaPlan, StepKind
 from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 
 # Inventory behaves like shipping. One participant that calls a provider and one that does not are enough.
@@ -11,11 +11,11 @@ OMITTED_STEPS = frozenset({"deduct-stock", "restock", "hold-stock", "confirm-sto
 
 
 def reduce_saga(
-    saga: Saga, attempts: int = 1, pivot_attempts: int = 2, without: Collection[str] = OMITTED_STEPS
-) -> Saga:
+    saga: SagaPlan, attempts: int = 1, pivot_attempts: int = 2, without: Collection[str] = OMITTED_STEPS
+) -> SagaPlan:
     """Return a smaller copy of a saga for model checking, without the steps in `without` and with fewer attempts."""
     step_retry, pivot_retry = RetryPolicy(attempts_max=attempts), RetryPolicy(attempts_max=pivot_attempts)
-    return Saga(
+    return SagaPlan(
         saga.name,
         tuple(
             replace(step, retry=pivot_retry if step.kind is StepKind.PIVOT else step_retry, undo_retry=step_retry)
@@ -25,12 +25,12 @@ def reduce_saga(
     )
 
 
-def with_two_attempts(saga: Saga) -> Saga:
+def with_two_attempts(saga: SagaPlan) -> SagaPlan:
     """Return a saga reduced for model checking, without its inventory steps and with two attempts per step."""
     return reduce_saga(saga, attempts=2)
 
 
-def with_one_attempt(saga: Saga) -> Saga:
+def with_one_attempt(saga: SagaPlan) -> SagaPlan:
     """Return a saga reduced for model checking, without its inventory steps and with one attempt per step."""
     return reduce_saga(saga, pivot_attempts=1)
 

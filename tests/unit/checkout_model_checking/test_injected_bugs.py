@@ -6,7 +6,7 @@ import pytest
 
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.saga import state_machine
-from dockyard.saga.definition import Saga, StepKind
+from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.state_machine import ExecutorInstruction, RunStepInstruction, SagaState
 from order.domain import Order
 from tests.unit.checkout_model_checking import choreography_model, order_state_transitions
@@ -20,7 +20,7 @@ from tests.unit.checkout_model_checking.reduced_sagas import ORCHESTRATED, TCC, 
 NO_BARRIER, NO_SUSPENSION = ParticipantBehaviour(barrier=False), ParticipantBehaviour(suspends=False)
 
 
-def _confirms_before_the_decision(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _confirms_before_the_decision(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     """Return a saga's next actions with a deliberate bug: later steps do not wait for the deciding step (pivot)."""
     actions = state_machine.next_actions(saga, state)
     if (
@@ -116,7 +116,7 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
     ],
 )
 def test_model_checker_detects_injected_bugs(
-    saga: Saga, budget: FaultBudget, rules: ProtocolOverrides, violation: str
+    saga: SagaPlan, budget: FaultBudget, rules: ProtocolOverrides, violation: str
 ) -> None:
     counterexample = _expect_violation(lambda: explore(CoordinatorModel(saga, None, budget, rules)))
     assert counterexample.startswith(violation)

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 
-from dockyard.saga.definition import Saga
+from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Started
 from dockyard.saga.state_machine import SagaState, fold
@@ -22,7 +22,7 @@ def make_order(*events: domain.OrderChangeEvent, coordination: str = ORCHESTRATE
     return domain.fold([OrderPlaced("ord_1", "ada", lines, Money(9800, "EUR"), address, coordination, NOON), *events])
 
 
-def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> SagaActionTarget:
+def make_saga_transaction(saga: SagaPlan, state: SagaState, *records: LogRecord) -> SagaActionTarget:
     is_cancellation = saga.name == CANCELLATION.name
     saga_input = CancellationSagaInput("ord_1") if is_cancellation else to_checkout_input(make_order())
     saga_id = "ord_1/cancel/2" if is_cancellation else "ord_1"
@@ -31,7 +31,7 @@ def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> 
     )
 
 
-def saga_with_log(saga: Saga, *entries: AnyLogEntry) -> SagaActionTarget:
+def saga_with_log(saga: SagaPlan, *entries: AnyLogEntry) -> SagaActionTarget:
     """Return a sample saga for an operator to act on, whose log contains `Started` followed by `entries`."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
     return make_saga_transaction(saga, fold(record.entry for record in records), *records)

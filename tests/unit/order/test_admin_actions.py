@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from dockyard.errors import ConflictError, InvalidRequestError
-from dockyard.saga.definition import Saga, Step, StepKind
+from dockyard.saga.definition import SagaPlan, Step, StepKind
 from dockyard.saga.log import COMPENSATING, PARKED, RUNNING
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -269,7 +269,7 @@ def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
     assert close_event(PARKED_AT_REJECT_CANCEL, CANCELLING) == rejection
 
 
-def _parked_sagas(saga: Saga) -> Iterator[SagaActionTarget]:
+def _parked_sagas(saga: SagaPlan) -> Iterator[SagaActionTarget]:
     """Yield a sample of a saga in every state in which it can be stuck (parked) on a step or a compensation."""
     groups = saga.groups()
     for index, group in enumerate(groups):
@@ -285,7 +285,9 @@ def _parked_sagas(saga: Saga) -> Iterator[SagaActionTarget]:
                 )
 
 
-def _committing_log(saga: Saga, before: list[AnyLogEntry], group: list[Step], stuck_step: Step) -> list[AnyLogEntry]:
+def _committing_log(
+    saga: SagaPlan, before: list[AnyLogEntry], group: list[Step], stuck_step: Step
+) -> list[AnyLogEntry]:
     pivot = next(step.name for step in saga.steps if step.kind is StepKind.PIVOT)
     others = [StepDone(step.name) for step in group if step is not stuck_step]
     return [
@@ -297,7 +299,7 @@ def _committing_log(saga: Saga, before: list[AnyLogEntry], group: list[Step], st
     ]
 
 
-def _compensating_log(saga: Saga, index: int, reached: int, stuck_step: Step) -> list[AnyLogEntry]:
+def _compensating_log(saga: SagaPlan, index: int, reached: int, stuck_step: Step) -> list[AnyLogEntry]:
     """Return the log of a saga that ran `reached` groups of steps, then got stuck while compensating `stuck_step`."""
     groups = [group for group in saga.groups() if group[0].kind is StepKind.COMPENSATABLE][:reached]
     sent: list[AnyLogEntry] = [StepDone(step.name) for group in groups for step in group]

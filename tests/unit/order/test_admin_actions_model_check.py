@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from dockyard.errors import ConflictError
-from dockyard.saga.definition import RetryPolicy, Saga, StepKind
+from dockyard.saga.definition import RetryPolicy, SagaPlan, StepKind
 from dockyard.saga.log_entries import CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
 from order import admin_action_rules, domain
@@ -39,10 +39,10 @@ from tests.unit.saga.model_checker import (
 SINGLE_ATTEMPT = RetryPolicy(attempts_max=1)
 
 
-def with_steps(saga: Saga, *names: str) -> Saga:
+def with_steps(saga: SagaPlan, *names: str) -> SagaPlan:
     """Return a copy of a saga that has only the named steps, with one attempt each."""
     steps = tuple(replace(saga.step(name), retry=SINGLE_ATTEMPT, undo_retry=SINGLE_ATTEMPT) for name in names)
-    return Saga(saga.name, steps)
+    return SagaPlan(saga.name, steps)
 
 
 SMALL_CHECKOUT = with_steps(CHECKOUT, "place-order", "charge", "confirm-order")
@@ -216,9 +216,9 @@ EACH_ACTION_ONCE = FaultBudget(cancels=1, resumes=1, skips=1, forced=1)
         (SMALL_CANCELLATION, FaultBudget(crashes=1, resumes=1, skips=2, forced=1)),
         (SMALL_CANCELLATION, EACH_ACTION_ONCE._replace(outages=1)),
     ],
-    ids=lambda value: value.name if isinstance(value, Saga) else "",
+    ids=lambda value: value.name if isinstance(value, SagaPlan) else "",
 )
-def test_no_admin_action_sequence_leaves_partial_effects(saga: Saga, budget: FaultBudget) -> None:
+def test_no_admin_action_sequence_leaves_partial_effects(saga: SagaPlan, budget: FaultBudget) -> None:
     result = AdminActionModelChecker(saga, budget).run()
     print(f"{saga.name}: {result.visited} states, ends {sorted({outcome for outcome, _ in result.end_states})}")
     assert result.visited > 500
@@ -246,10 +246,12 @@ def _outstanding_from_log_only(target: SagaActionTarget, order: Order) -> tuple[
         (SMALL_CANCELLATION, _nothing_outstanding),
         (SMALL_CHECKOUT, _outstanding_from_log_only),
     ],
-    ids=lambda value: value.name if isinstance(value, Saga) else value.__name__,
+    ids=lambda value: value.name if isinstance(value, SagaPlan) else value.__name__,
 )
 def test_exploration_detects_a_close_with_outstanding_steps(
-    saga: Saga, list_outstanding: Callable[[SagaActionTarget, Order], tuple[str, ...]], monkeypatch: pytest.MonkeyPatch
+    saga: SagaPlan,
+    list_outstanding: Callable[[SagaActionTarget, Order], tuple[str, ...]],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(admin_action_rules, "list_outstanding_steps", list_outstanding)
     with pytest.raises(InvariantViolationError, match="ended, but"):

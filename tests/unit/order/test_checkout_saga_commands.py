@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 from msgspec.structs import replace
 
-from dockyard.saga.definition import Saga
+from dockyard.saga.definition import SagaPlan
 from order.domain import Address, OrderLine, PlaceOrder, fold, place
 from order.saga import CHECKOUT_SAGAS, to_checkout_input
 from shop.money import Money
@@ -20,8 +20,8 @@ LINES = (OrderLine("lamp", 2), OrderLine("rope", 3))
 def test_checkout_commands_match_the_order(coordination: str) -> None:
     order = fold(place(PlaceOrder("ord_1", "ada", LINES, "encrypted", ADDRESS, coordination, NOON), PRICES))
     checkout = to_checkout_input(replace(order, card="encrypted"))
-    saga: Saga = CHECKOUT_SAGAS[coordination]
-    commands = [step.do(checkout, {}) for step in saga.steps]
+    saga: SagaPlan = CHECKOUT_SAGAS[coordination]
+    commands = [step.do("", checkout, {}) for step in saga.steps]
     assert {command.transaction_id for command in commands} == {"ord_1"}
     stock, charge, booking = (command.body for command in commands if command.body is not None)
     assert [(line.sku, line.quantity) for line in stock.lines] == [("lamp", 2), ("rope", 3)]

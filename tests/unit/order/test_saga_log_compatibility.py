@@ -40,7 +40,7 @@ def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
             if isinstance(action, RunStepInstruction | UndoStepInstruction):
                 step = saga.step(action.step)
                 make_command = step.do if isinstance(action, RunStepInstruction) else step.compensation
-                assert make_command is not None and make_command(saga_input, state.results).name
+                assert make_command is not None and make_command("", saga_input, state.results).name
     final_state = fold(recorded.entries)
     assert (final_state.outcome, list(next_actions(saga, final_state))) == (recorded.outcome, [])
 

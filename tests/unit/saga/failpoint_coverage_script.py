@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from dockyard.errors import InDoubtError
 from dockyard.runtime import failpoints
-from dockyard.saga.definition import Saga, SagaCommand
+from dockyard.saga.definition import SagaCommand, SagaPlan
 from dockyard.saga.executor import SagaExecutor, saga_failpoints
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.step_invoker import CommandContext
@@ -21,7 +21,7 @@ from tests.fakes.saga_log import MemorySagaLog
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time, run_until_idle
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
+CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
 SCENARIOS = ("completes", "rejected", "out-of-attempts", "parked", "taken-over")
 
 

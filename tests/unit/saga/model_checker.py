@@ -17,7 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from dockyard.saga import state_machine
-from dockyard.saga.definition import Saga, StepKind
+from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -110,8 +110,8 @@ class StateMachineOverrides:
     """
 
     apply: Callable[[SagaState, AnyLogEntry], SagaState] = state_machine.apply
-    skippable: Callable[[Saga, SagaState], tuple[str, ...]] = state_machine.skippable_steps
-    next_actions: Callable[[Saga, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
+    skippable: Callable[[SagaPlan, SagaState], tuple[str, ...]] = state_machine.skippable_steps
+    next_actions: Callable[[SagaPlan, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
     logs_takeover: bool = True
 
 
@@ -130,7 +130,7 @@ class SagaModelChecker:
         faults: If true, calls may also fail or lose their response.
     """
 
-    saga: Saga
+    saga: SagaPlan
     budget: FaultBudget = NO_FAULTS
     fixed_results: Mapping[str, str] | None = None
     faults: bool = True

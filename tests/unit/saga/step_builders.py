@@ -7,7 +7,7 @@ from dockyard.saga.definition import CommandFactory, RetryPolicy, SagaCommand, S
 
 
 def command(name: str) -> CommandFactory:
-    def make(body: Any, _: Mapping[str, Any]) -> SagaCommand:
+    def make(_id: str, body: Any, _: Mapping[str, Any]) -> SagaCommand:
         return SagaCommand("shop", name, "t1", body)
 
     return make

@@ -10,7 +10,7 @@ from dockyard.saga.definition import (
     NOTHING_TO_UNDO,
     InvalidSagaDefinitionError,
     RetryPolicy,
-    Saga,
+    SagaPlan,
     Step,
     StepKind,
 )
@@ -20,23 +20,23 @@ VALID_STEPS = (step("deduct"), step("charge"), pivot("confirm"), retriable("noti
 
 
 def test_compensatable_pivot_retriable_order_is_valid() -> None:
-    saga = Saga("checkout", VALID_STEPS)
+    saga = SagaPlan("checkout", VALID_STEPS)
     assert saga.groups() == tuple((item,) for item in VALID_STEPS)
     assert saga.step("charge") is VALID_STEPS[1]
 
 
 def test_adjacent_steps_with_the_same_group_run_together() -> None:
     both = (step("deduct", group="reserve"), step("hold", group="reserve"))
-    assert Saga("checkout", (*both, pivot("confirm"))).groups()[0] == both
+    assert SagaPlan("checkout", (*both, pivot("confirm"))).groups()[0] == both
 
 
 def test_group_may_have_the_same_name_as_a_step() -> None:
-    assert len(Saga("checkout", (step("a"), step("b", group="a"))).groups()) == 2
+    assert len(SagaPlan("checkout", (step("a"), step("b", group="a"))).groups()) == 2
 
 
 def test_nothing_to_undo_step_has_no_compensation() -> None:
     check = Step("check", command("check"), NOTHING_TO_UNDO)
-    assert Saga("checkout", (check,)).step("check").compensation is None
+    assert SagaPlan("checkout", (check,)).step("check").compensation is None
 
 
 @pytest.mark.parametrize(
@@ -65,20 +65,20 @@ def test_nothing_to_undo_step_has_no_compensation() -> None:
 )
 def test_invalid_definition_is_rejected(steps: tuple[Step, ...], problem: str) -> None:
     with pytest.raises(InvalidSagaDefinitionError, match=problem):
-        Saga("checkout", steps)
+        SagaPlan("checkout", steps)
 
 
 def test_concurrency_limit_must_be_positive() -> None:
-    assert Saga("checkout", VALID_STEPS, concurrency_max=1).concurrency_max == 1
+    assert SagaPlan("checkout", VALID_STEPS, concurrency_max=1).concurrency_max == 1
     with pytest.raises(InvalidSagaDefinitionError, match="concurrency_max must be at least 1"):
-        Saga("checkout", VALID_STEPS, concurrency_max=0)
+        SagaPlan("checkout", VALID_STEPS, concurrency_max=0)
 
 
 def test_all_validation_problems_are_reported_together() -> None:
     with pytest.raises(
         InvalidSagaDefinitionError, match="step names must be unique; step deduct: timeout_seconds must be"
     ):
-        Saga("checkout", (step("deduct"), replace(step("deduct"), timeout_seconds=0)))
+        SagaPlan("checkout", (step("deduct"), replace(step("deduct"), timeout_seconds=0)))
 
 
 def test_retry_delay_doubles_up_to_the_maximum() -> None:

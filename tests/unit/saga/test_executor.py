@@ -10,7 +10,7 @@ import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
-from dockyard.saga.definition import RetryPolicy, Saga, SagaCommand, Step
+from dockyard.saga.definition import RetryPolicy, SagaCommand, SagaPlan, Step
 from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, REJOIN_DELAY_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
 from dockyard.saga.log import ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
@@ -31,7 +31,7 @@ from tests.simulation.fake_participant import (
 from tests.unit.saga.step_builders import command, pivot, retriable, step
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
+CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
 SAGAS = {"checkout": CHECKOUT}
 
 
@@ -71,12 +71,12 @@ class ExecutorHarness:
     leases: MemoryLeaseStore
     membership: ClusterMembership
 
-    def start(self, *saga_ids: str, saga: Saga = CHECKOUT) -> None:
+    def start(self, *saga_ids: str, saga: SagaPlan = CHECKOUT) -> None:
         instances = [self.instance(saga_id, saga) for saga_id in saga_ids]
         self.memory_log.start(instances)
         self.executor.start(instances)
 
-    def instance(self, saga_id: str, saga: Saga = CHECKOUT) -> SagaInstance:
+    def instance(self, saga_id: str, saga: SagaPlan = CHECKOUT) -> SagaInstance:
         return SagaInstance(
             saga_id,
             saga.name,
@@ -102,7 +102,7 @@ async def running_executor(
     *,
     network: SimulatedNetwork = reliable_network,
     rejected_steps: Collection[tuple[str, str]] = (),
-    sagas: Mapping[str, Saga] = SAGAS,
+    sagas: Mapping[str, SagaPlan] = SAGAS,
     memory_log: MemorySagaLog | None = None,
     in_flight_max: int = 100,
     setup: Callable[[ExecutorHarness], None] = lambda _: None,
@@ -182,7 +182,7 @@ async def test_compensation_starts_only_after_its_decision_is_durable() -> None:
 
 
 async def test_stop_hook_runs_only_after_the_end_is_durable() -> None:
-    single_step = Saga("checkout", (step("deduct"),))
+    single_step = SagaPlan("checkout", (step("deduct"),))
     async with running_executor(sagas={"checkout": single_step}) as harness:
         harness.log.gate.clear()
         harness.start("o1", saga=single_step)
@@ -216,7 +216,7 @@ async def test_periodic_flush_skips_recently_started_sagas() -> None:
 
 
 async def test_timed_out_step_is_retried_then_compensated() -> None:
-    saga = Saga("checkout", (step("deduct"), replace(step("charge"), timeout_seconds=0.001)))
+    saga = SagaPlan("checkout", (step("deduct"), replace(step("charge"), timeout_seconds=0.001)))
     async with running_executor(network=_hang_at_charge, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
@@ -231,7 +231,7 @@ async def test_timed_out_step_is_retried_then_compensated() -> None:
 
 async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
     slow = Step("deduct", command("deduct"), command("restock"), retry=RetryPolicy(3, 10.0, 60.0), timeout_seconds=5)
-    saga = Saga("checkout", (slow,))
+    saga = SagaPlan("checkout", (slow,))
     async with running_executor(network=_reject_actions_as_unavailable, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 9.9, tick_seconds=0.3)
@@ -252,7 +252,7 @@ async def _reject_actions_as_unavailable(
 
 
 async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
-    saga = Saga("checkout", (step("deduct"), step("charge")), outage_wait_seconds=100)
+    saga = SagaPlan("checkout", (step("deduct"), step("charge")), outage_wait_seconds=100)
     unavailable = {"o1", "o2"}
 
     async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
@@ -275,7 +275,7 @@ async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
 
 @pytest.mark.parametrize("outage_seconds", [0.05, 25])
 async def test_first_failure_after_an_outage_is_retried(outage_seconds: float) -> None:
-    saga = Saga("checkout", (step("deduct"), step("charge", attempts=2)), outage_wait_seconds=100)
+    saga = SagaPlan("checkout", (step("deduct"), step("charge", attempts=2)), outage_wait_seconds=100)
     errors = [InDoubtError("the row is busy")]
 
     async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
@@ -329,11 +329,11 @@ async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
 
     seen_results: list[Mapping[str, Any]] = []
 
-    def charge(_: Any, results: Mapping[str, Any]) -> SagaCommand:
+    def charge(_id: str, _: Any, results: Mapping[str, Any]) -> SagaCommand:
         seen_results.append(results)
         return SagaCommand("shop", "charge", "t1")
 
-    saga = Saga("checkout", (step("deduct"), Step("charge", charge, command("refund"), retry=RetryPolicy(1))))
+    saga = SagaPlan("checkout", (step("deduct"), Step("charge", charge, command("refund"), retry=RetryPolicy(1))))
     async with running_executor(network=network, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 1)
@@ -343,7 +343,7 @@ async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
 
 
 async def test_steps_of_a_group_run_concurrently() -> None:
-    both = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
+    both = SagaPlan("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
     waiting = 0
     both_started = asyncio.Event()
 
@@ -363,7 +363,7 @@ async def test_steps_of_a_group_run_concurrently() -> None:
 
 
 async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
-    both = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
+    both = SagaPlan("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
     proceed = asyncio.Event()
 
     async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
@@ -603,7 +603,7 @@ async def test_saga_with_an_unknown_definition_does_not_block_others() -> None:
 
 
 async def test_saga_uses_the_definition_version_it_started_with() -> None:
-    newer = Saga("checkout", (step("deduct"),), version=2)
+    newer = SagaPlan("checkout", (step("deduct"),), version=2)
     async with running_executor(sagas={"old": CHECKOUT, "new": newer}) as harness:
         harness.start("o1")
         harness.start("o2", saga=newer)

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from dockyard.runtime.failpoints import declared_names
-from dockyard.saga.definition import NOTHING_TO_UNDO, Saga, Step
+from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, Step
 from dockyard.saga.executor import SagaExecutor, saga_failpoints
 from tests.fakes.lease_store import single_member_cluster
 from tests.fakes.manual_clock import ManualClock
@@ -25,7 +25,7 @@ def test_failpoints_surround_each_call_and_durable_write() -> None:
 
 
 def test_step_without_compensation_has_no_undo_failpoint() -> None:
-    check = Saga("check", (Step("check", command("check"), NOTHING_TO_UNDO),))
+    check = SagaPlan("check", (Step("check", command("check"), NOTHING_TO_UNDO),))
     assert not any("undo:" in name or name.endswith(".undo") for name in saga_failpoints(check))
 
 

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 import pytest
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.saga.definition import Saga, SagaCommand
+from dockyard.saga.definition import SagaCommand, SagaPlan
 from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
 from dockyard.saga.local_step_commit import LocalStepCommit
 from dockyard.saga.log import ENDED, PARKED, LogAppendRequest
@@ -21,12 +21,12 @@ from tests.simulation.fake_participant import DeliverCommandCallback, advance_ti
 from tests.unit.saga.step_builders import pivot, retriable, step
 from tests.unit.saga.test_executor import ExecutorHarness, running_executor
 
-SHORT = Saga("checkout", (step("deduct"), pivot("confirm")))
-LONG = Saga("checkout", (step("deduct"), pivot("confirm"), retriable("notify")))
+SHORT = SagaPlan("checkout", (step("deduct"), pivot("confirm")))
+LONG = SagaPlan("checkout", (step("deduct"), pivot("confirm"), retriable("notify")))
 
 
 @pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])
-async def test_local_commit_writes_the_same_log_as_separate_steps(saga: Saga) -> None:
+async def test_local_commit_writes_the_same_log_as_separate_steps(saga: SagaPlan) -> None:
     logs = []
     for local_commit in (False, True):
         async with running_executor(sagas={"checkout": saga}, local_commit=local_commit) as harness:
@@ -70,7 +70,7 @@ async def test_last_compensation_commits_with_the_end_entry() -> None:
 
 
 async def test_earlier_compensation_does_not_end_the_saga() -> None:
-    long = Saga("checkout", (step("deduct"), step("charge"), step("book"), pivot("confirm")))
+    long = SagaPlan("checkout", (step("deduct"), step("charge"), step("book"), pivot("confirm")))
     async with running_executor(
         sagas={"checkout": long}, local_commit=True, rejected_steps=[("o1", "book")]
     ) as harness:
@@ -147,7 +147,7 @@ async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> Non
 
 
 async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
-    saga = Saga("checkout", (replace(step("deduct"), undo=raise_bug), step("charge"), pivot("confirm")))
+    saga = SagaPlan("checkout", (replace(step("deduct"), undo=raise_bug), step("charge"), pivot("confirm")))
     async with running_executor(
         sagas={"checkout": saga}, local_commit=True, rejected_steps=[("o1", "charge")]
     ) as harness:
@@ -187,7 +187,7 @@ async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
 
 
 @pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])
-async def test_cancel_request_during_the_local_commit_has_no_effect(saga: Saga) -> None:
+async def test_cancel_request_during_the_local_commit_has_no_effect(saga: SagaPlan) -> None:
     async with running_executor(sagas={"checkout": saga}, local_commit=True) as harness:
         harness.committer._before = lambda: harness.executor.request_cancel("o1", "changed my mind")
         harness.start("o1", saga=saga)

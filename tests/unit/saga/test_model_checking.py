@@ -16,7 +16,7 @@ import pytest
 from msgspec.structs import replace
 
 from dockyard.saga import state_machine
-from dockyard.saga.definition import Saga, StepKind
+from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.log_entries import AnyLogEntry, PivotDecided, Resumed, Skipped, TakenOver
 from dockyard.saga.state_machine import ExecutorInstruction, SagaPhase, SagaState, WriteLogInstruction
 from tests.unit.saga.model_checker import (
@@ -29,23 +29,23 @@ from tests.unit.saga.model_checker import (
 )
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-THREE_ATTEMPTS = Saga("three attempts", (step("deduct", attempts=3), pivot("confirm", 3), retriable("notify", 3)))
-TWO_UNDOS = Saga("two undos", (step("deduct", attempts=1), step("charge"), pivot("confirm", 1)))
-SINGLE_ATTEMPT = Saga(
+THREE_ATTEMPTS = SagaPlan("three attempts", (step("deduct", attempts=3), pivot("confirm", 3), retriable("notify", 3)))
+TWO_UNDOS = SagaPlan("two undos", (step("deduct", attempts=1), step("charge"), pivot("confirm", 1)))
+SINGLE_ATTEMPT = SagaPlan(
     "single attempt", (step("deduct", attempts=1), step("charge", attempts=1, undo_attempts=1), pivot("confirm", 1))
 )
-SHORT = Saga("short", (step("deduct", attempts=2), pivot("confirm", 2)))
-PARALLEL = Saga(
+SHORT = SagaPlan("short", (step("deduct", attempts=2), pivot("confirm", 2)))
+PARALLEL = SagaPlan(
     "parallel", (step("deduct", attempts=1, group="g"), step("hold", attempts=1, group="g"), pivot("confirm", 1))
 )
-NO_PIVOT = Saga("no pivot", (step("deduct"), retriable("notify")))
-ALL_UNDOABLE = Saga("all undoable", (step("deduct"), step("charge", attempts=1)))
-PIVOT_FIRST = Saga("pivot first", (pivot("cancel-booking"), retriable("refund", 1), retriable("restock", 1)))
+NO_PIVOT = SagaPlan("no pivot", (step("deduct"), retriable("notify")))
+ALL_UNDOABLE = SagaPlan("all undoable", (step("deduct"), step("charge", attempts=1)))
+PIVOT_FIRST = SagaPlan("pivot first", (pivot("cancel-booking"), retriable("refund", 1), retriable("restock", 1)))
 
 
 def _param_id(value: object) -> str:
     match value:
-        case Saga(name=name):
+        case SagaPlan(name=name):
             return name
         case StateMachineOverrides(apply=apply) if apply is not state_machine.apply:
             return apply.__name__.strip("_")
@@ -87,7 +87,7 @@ SWEEP_CASES = [
     [*QUICK_CASES, *(pytest.param(*item, marks=pytest.mark.sweep) for item in SWEEP_CASES)],
     ids=_param_id,
 )
-def test_invariants_hold_in_every_reachable_state(saga: Saga, budget: FaultBudget) -> None:
+def test_invariants_hold_in_every_reachable_state(saga: SagaPlan, budget: FaultBudget) -> None:
     checker = SagaModelChecker(saga, budget).run()
     print(f"{saga.name}: {checker.visited} states, ends {sorted(outcome for outcome, _ in checker.end_states)}")
     assert checker.visited > 500
@@ -99,7 +99,7 @@ def test_invariants_hold_in_every_reachable_state(saga: Saga, budget: FaultBudge
 @pytest.mark.parametrize(
     "saga", [THREE_ATTEMPTS, TWO_UNDOS, PARALLEL, NO_PIVOT, ALL_UNDOABLE, PIVOT_FIRST], ids=_param_id
 )
-def test_crashes_do_not_change_the_outcome(saga: Saga) -> None:
+def test_crashes_do_not_change_the_outcome(saga: SagaPlan) -> None:
     for results in _result_combinations(saga):
         without_crashes = SagaModelChecker(saga, fixed_results=results, faults=False).run()
         with_crashes = SagaModelChecker(saga, FaultBudget(crashes=2), fixed_results=results, faults=False).run()
@@ -107,7 +107,7 @@ def test_crashes_do_not_change_the_outcome(saga: Saga) -> None:
         assert with_crashes.end_states == without_crashes.end_states
 
 
-def _result_combinations(saga: Saga) -> list[dict[str, str]]:
+def _result_combinations(saga: SagaPlan) -> list[dict[str, str]]:
     choices = [(DONE,) if step.kind is StepKind.RETRIABLE else (DONE, REJECTED) for step in saga.steps]
     return [
         dict(zip((step.name for step in saga.steps), combination, strict=True)) for combination in product(*choices)
@@ -147,7 +147,7 @@ def _skips_all_steps_at_once(state: SagaState, entry: AnyLogEntry) -> SagaState:
     return replace(after, steps={name: replace(item, done=True, undone=True) for name, item in after.steps.items()})
 
 
-def _sends_pivot_without_logging(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _sends_pivot_without_logging(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     match state_machine.next_actions(saga, state):
         case (WriteLogInstruction(entry=PivotDecided()),):
             return state_machine.next_actions(saga, replace(state, phase=SagaPhase.COMMITTING))
@@ -155,26 +155,26 @@ def _sends_pivot_without_logging(saga: Saga, state: SagaState) -> tuple[Executor
             return actions
 
 
-def _skips_in_doubt_compensations(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _skips_in_doubt_compensations(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     certain = {name: item if item.done else replace(item, in_doubt=False) for name, item in state.steps.items()}
     return state_machine.next_actions(
         saga, replace(state, steps=certain) if state.phase is SagaPhase.COMPENSATING else state
     )
 
 
-def _never_retries_compensation(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _never_retries_compensation(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     assumed_undone = {
         name: replace(item, undone=item.undone or item.undo_failures > 0) for name, item in state.steps.items()
     }
     return state_machine.next_actions(saga, replace(state, steps=assumed_undone))
 
 
-def _cancels_while_in_doubt(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _cancels_while_in_doubt(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     certain = {name: replace(item, in_doubt=False) for name, item in state.steps.items()}
     return state_machine.next_actions(saga, replace(state, steps=certain) if state.cancel else state)
 
 
-def _stops_after_cancel(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+def _stops_after_cancel(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     return () if state.cancel and state.phase is SagaPhase.COMPENSATING else state_machine.next_actions(saga, state)
 
 
@@ -249,7 +249,7 @@ CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
     ids=_param_id,
 )
 def test_model_checker_detects_injected_bugs(
-    rules: StateMachineOverrides, saga: Saga, budget: FaultBudget, violation: str
+    rules: StateMachineOverrides, saga: SagaPlan, budget: FaultBudget, violation: str
 ) -> None:
     with pytest.raises(InvariantViolationError, match=violation):
         SagaModelChecker(saga, budget, rules=rules).run()

@@ -4,7 +4,7 @@ from typing import get_args
 
 import pytest
 
-from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, Step
+from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaPlan, Step
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     BaseLogEntry,
@@ -41,7 +41,7 @@ from tests.unit.saga.step_builders import command, pivot, retriable, step
 
 SagaLogEntries = list[AnyLogEntry]
 
-CHECKOUT = Saga("checkout", (step("deduct"), step("charge", attempts=3), pivot("confirm"), retriable("notify")))
+CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge", attempts=3), pivot("confirm"), retriable("notify")))
 DONE_BEFORE_PIVOT: tuple[AnyLogEntry, ...] = (Started(), StepDone("deduct"), StepDone("charge"))
 COMMITTING: tuple[AnyLogEntry, ...] = (*DONE_BEFORE_PIVOT, PivotDecided("confirm"))
 EXAMPLES: tuple[AnyLogEntry, ...] = (
@@ -71,7 +71,7 @@ LOGS: dict[SagaPhase, tuple[AnyLogEntry, ...]] = {
 }
 
 
-def actions_after(*log: AnyLogEntry, saga: Saga = CHECKOUT) -> tuple[object, ...]:
+def actions_after(*log: AnyLogEntry, saga: SagaPlan = CHECKOUT) -> tuple[object, ...]:
     return next_actions(saga, fold(log))
 
 
@@ -285,7 +285,7 @@ def test_skipped_step_is_not_sent_again() -> None:
 
 def test_skipping_one_compensation_retries_the_others() -> None:
     both = (step("deduct", group="reserve"), step("hold", group="reserve"))
-    saga = Saga("checkout", (step("check"), *both, pivot("confirm")))
+    saga = SagaPlan("checkout", (step("check"), *both, pivot("confirm")))
     log: SagaLogEntries = [Started(), StepDone("check"), StepDone("deduct"), StepDone("hold"), CancelRequested("no")]
     log += [UndoDecided("confirm", "cancel-requested", "no"), UndoFailed("deduct", 1, ""), UndoFailed("hold", 1, "")]
     log += [UndoFailed("deduct", 2, ""), UndoFailed("hold", 2, ""), Parked("stuck")]
@@ -296,7 +296,7 @@ def test_skipping_one_compensation_retries_the_others() -> None:
 
 
 def test_stuck_step_is_listed_first_among_skippable_steps() -> None:
-    saga = Saga("checkout", (pivot("confirm"), retriable("notify"), retriable("archive")))
+    saga = SagaPlan("checkout", (pivot("confirm"), retriable("notify"), retriable("archive")))
     log: SagaLogEntries = [
         Started(),
         PivotDecided("confirm"),
@@ -362,7 +362,7 @@ def test_compensation_uses_its_own_retry_policy_then_parks() -> None:
     deduct = Step(
         "deduct", command("deduct"), command("restock"), retry=RetryPolicy(1), undo_retry=RetryPolicy(2, 0.5, 5)
     )
-    saga = Saga("checkout", (deduct,))
+    saga = SagaPlan("checkout", (deduct,))
     log: SagaLogEntries = [Started(), failed("deduct", 1), UndoDecided("deduct", "unavailable", "closed")]
     assert actions_after(*log, saga=saga) == (UndoStepInstruction("deduct", 1, 0),)
     assert actions_after(*log, UndoFailed("deduct", 1, "closed"), saga=saga) == (UndoStepInstruction("deduct", 2, 0.5),)
@@ -414,7 +414,7 @@ def test_takeover_after_the_pivot_decision_ignores_a_cancel_request() -> None:
 
 def test_steps_of_a_group_run_and_are_compensated_together() -> None:
     both = (step("deduct", group="reserve", attempts=3), step("hold", group="reserve"))
-    saga = Saga("checkout", (*both, pivot("confirm")))
+    saga = SagaPlan("checkout", (*both, pivot("confirm")))
     assert actions_after(Started(), saga=saga) == (RunStepInstruction("deduct", 1, 0), RunStepInstruction("hold", 1, 0))
     log: SagaLogEntries = [Started(), failed("deduct", 1), StepDone("hold")]
     assert actions_after(*log, saga=saga) == (RunStepInstruction("deduct", 2, 0.1),)
@@ -434,7 +434,7 @@ def test_steps_of_a_group_run_and_are_compensated_together() -> None:
 
 
 def test_no_compensation_is_sent_for_a_nothing_to_undo_step() -> None:
-    saga = Saga("checkout", (Step("check", command("check"), NOTHING_TO_UNDO), step("deduct")))
+    saga = SagaPlan("checkout", (Step("check", command("check"), NOTHING_TO_UNDO), step("deduct")))
     log: SagaLogEntries = [
         Started(),
         StepDone("check"),
@@ -445,7 +445,7 @@ def test_no_compensation_is_sent_for_a_nothing_to_undo_step() -> None:
 
 
 def test_saga_without_a_pivot_decides_before_its_first_retriable_step() -> None:
-    saga = Saga("checkout", (step("deduct"), retriable("notify")))
+    saga = SagaPlan("checkout", (step("deduct"), retriable("notify")))
     log: SagaLogEntries = [Started(), StepDone("deduct")]
     assert actions_after(*log, saga=saga) == (WriteLogInstruction(PivotDecided("notify")),)
     assert actions_after(*log, PivotDecided("notify"), CancelRequested("late"), saga=saga) == (

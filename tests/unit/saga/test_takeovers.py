@@ -12,7 +12,7 @@ import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.runtime.process_liveness import current_process_name
-from dockyard.saga.definition import Saga, SagaCommand
+from dockyard.saga.definition import SagaCommand, SagaPlan
 from dockyard.saga.executor import ORPHAN_GRACE_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import Ended, TakenOver
@@ -25,7 +25,7 @@ from tests.simulation.fake_participant import DeliverCommandCallback, FakePartic
 from tests.simulation.freezable_clock import FreezableParticipantClient, FreezableProcessClock
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
+CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
 SAGAS = {"checkout": CHECKOUT}
 SAGA_IDS = [f"o{number}" for number in range(60)]
 
@@ -59,7 +59,7 @@ class SimulatedReplicaCluster:
             await self.may_charge.wait()
         return await deliver()
 
-    async def start_replica(self, sagas: Mapping[str, Saga] = SAGAS) -> SimulatedReplica:
+    async def start_replica(self, sagas: Mapping[str, SagaPlan] = SAGAS) -> SimulatedReplica:
         process = FreezableProcessClock(self.clock)
         membership = ClusterMembership(self.leases, process)
         ended: list[str] = []

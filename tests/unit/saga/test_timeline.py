@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from dockyard.saga import timeline
-from dockyard.saga.definition import Saga
+from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import LogRecord
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -27,9 +27,12 @@ from dockyard.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
+from dockyard.saga.state_machine import fold
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-CHECKOUT = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm"), retriable("notify")))
+CHECKOUT = SagaPlan(
+    "checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm"), retriable("notify"))
+)
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 HELD: tuple[AnyLogEntry, ...] = (Started(), StepDone("deduct"), StepDone("hold"))
 
@@ -138,5 +141,5 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
 def test_timeline_describes_the_state_and_the_current_wait(
     entries: tuple[AnyLogEntry, ...], state: str, expected_wait: str
 ) -> None:
-    assert timeline.describe_state(records(*entries)) == state
+    assert timeline.describe_state(fold(entries)) == state
     assert timeline.describe_wait_since(CHECKOUT, records(*entries)) == expected_wait

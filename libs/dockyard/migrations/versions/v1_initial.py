@@ -8,6 +8,7 @@ from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
 from dockyard.eventsourcing.store import EVENTS_DDL
 from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from dockyard.participant.postgres_barrier import BARRIER_DDL
+from dockyard.saga.admin.audit_log import OPERATOR_ACTIONS_DDL
 from dockyard.saga.postgres_log import SAGA_DDL
 
 revision = "v1"
@@ -28,6 +29,7 @@ STATEMENTS = (
     *DEFERRED_EVENTS_DDL,
     # Coordinators
     *SAGA_DDL,
+    *OPERATOR_ACTIONS_DDL,
 )
 
 

@@ -66,31 +66,6 @@ CHOREOGRAPHIES_DDL = (
 )
 
 ADMIN_DDL = (
-    """
-    CREATE TABLE operator_actions (
-        action_id text COLLATE "C" PRIMARY KEY,
-        idempotency_key text COLLATE "C" NOT NULL,
-        fingerprint bytea NOT NULL,
-        transaction_id text COLLATE "C" NOT NULL,
-        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip', 'compensate', 'close')),
-        step text COLLATE "C" NOT NULL,
-        operator text COLLATE "C" NOT NULL CHECK (operator <> ''),
-        justification text COLLATE "C" NOT NULL CHECK (justification <> ''),
-        evidence text COLLATE "C" NOT NULL CHECK (evidence <> '' OR action_type <> 'skip'),
-        outcome text COLLATE "C" NOT NULL,
-        rejected boolean NOT NULL,
-        at timestamptz NOT NULL,
-        forced boolean NOT NULL DEFAULT false,
-        records text COLLATE "C" NOT NULL DEFAULT ''
-    )
-    """,
-    "CREATE INDEX operator_actions_by_transaction ON operator_actions (transaction_id, action_id)",
-    # A rejected action does not use up its idempotency key.
-    "CREATE UNIQUE INDEX operator_actions_idempotency_key ON operator_actions (idempotency_key) WHERE NOT rejected",
-    """
-    CREATE UNIQUE INDEX operator_actions_rejected ON operator_actions (idempotency_key, fingerprint, outcome)
-     WHERE rejected
-    """,
     # For the admin API's lists. The last predicate uses only a column that never changes, which keeps updates of the
     # read model cheap.
     "CREATE INDEX choreographies_by_id ON choreographies (order_id) WHERE status <> 'ended'",

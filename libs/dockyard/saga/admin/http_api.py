@@ -1,0 +1,163 @@
+"""The admin REST API for distributed transactions."""
+
+from collections.abc import Callable
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Query
+from pydantic import Field
+from starlette.convertors import Convertor, register_url_convertor
+
+from dockyard.http.app import idempotency_key
+from dockyard.http.json_bodies import PageToken, RequestBody, StrictJsonRoute
+from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX
+from dockyard.saga.admin.service import STATE_FILTERS, TransactionAdmin
+from dockyard.saga.admin.types import (
+    OperatorActionPage,
+    OperatorActionResult,
+    OperatorActionType,
+    OperatorRequest,
+    Timeline,
+    TransactionDetail,
+    TransactionPage,
+)
+from dockyard.validation import JUSTIFICATION, KEYWORD, OPERATOR, TRANSACTION_ID
+
+TransactionId = Annotated[
+    str,
+    TRANSACTION_ID,
+    Field(
+        description="Replace the example with an id from `GET /v1/transactions`.",
+        examples=["trip_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+TransactionFilter = Annotated[
+    str, TRANSACTION_ID.optional, Query(description="Filter by transaction id. Empty selects all.")
+]
+StateFilter = Annotated[
+    str,
+    KEYWORD.optional,
+    Query(description="Filter by state. Empty selects all.", json_schema_extra={"enum": list(STATE_FILTERS)}),
+]
+PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
+IdempotencyKey = Annotated[str, Depends(idempotency_key)]
+
+
+class _TransactionIdConvertor(Convertor[str]):
+    """A path convertor that matches an id with slashes, unless it ends in the name of an action or in `timeline`."""
+
+    regex = rf"(?!.*/(?:{'|'.join(OperatorActionType)}|timeline)$).*"
+
+    def convert(self, value: str) -> str:
+        return value
+
+    def to_string(self, value: str) -> str:
+        return value
+
+
+register_url_convertor("transaction", _TransactionIdConvertor())
+
+
+class OperatorActionIn(RequestBody):
+    """The operator and the justification of an action, which go into the audit log."""
+
+    operator: Annotated[str, OPERATOR, Field(description="The operator's name.", examples=["ada"])]
+    justification: Annotated[str, JUSTIFICATION, Field(description="The reason.", examples=["The outage is over."])]
+
+
+class SkipStepIn(OperatorActionIn):
+    """A request to skip a step, with the evidence for it."""
+
+    step: Annotated[
+        str,
+        KEYWORD.optional,
+        Field(description="The step to skip. Defaults to the step that is stuck.", examples=["reserve-room"]),
+    ] = ""
+    evidence: Annotated[
+        str,
+        JUSTIFICATION,
+        Field(description="Evidence that the step was done or compensated.", examples=["Done by hand, ticket 4711."]),
+    ]
+    force: bool = Field(default=False, description="Skip even if the participant's records disagree.")
+
+
+class CloseTransactionIn(OperatorActionIn):
+    """A request to close a transaction, with the evidence for it."""
+
+    evidence: Annotated[
+        str,
+        JUSTIFICATION.optional,
+        Field(
+            description="Evidence that nothing is left to do. Required if the transaction has no saga log.",
+            examples=["Done by hand, ticket 4711."],
+        ),
+    ] = ""
+    force: bool = Field(default=False, description="Close even if something is left to do.")
+
+
+def transaction_router(admin: Callable[[], TransactionAdmin]) -> APIRouter:
+    """Create the routes under `/v1/transactions`. `admin` returns the object of the current run."""
+    routes = APIRouter(prefix="/v1/transactions", tags=["transactions"], route_class=StrictJsonRoute)
+    _add_query_routes(routes, admin)
+    _add_action_routes(routes, admin)
+    return routes
+
+
+def _add_query_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin]) -> None:
+    @routes.get("")
+    async def list_transactions(
+        state: StateFilter = "", page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
+    ) -> TransactionPage:
+        """List the unfinished transactions in the order of their ids, optionally filtered by state."""
+        return await admin().list_transactions(state, page_size, page_token)
+
+    # Must be registered before the next routes, which would match "actions" as a transaction id.
+    @routes.get("/actions")
+    async def list_actions(
+        transaction: TransactionFilter = "", page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
+    ) -> OperatorActionPage:
+        """List the audit log of operators' actions, including rejected ones, newest first."""
+        return await admin().list_actions(transaction, page_size, page_token)
+
+    @routes.get("/{transaction_id:path}/timeline")
+    async def get_timeline(transaction_id: TransactionId) -> Timeline:
+        """Return what the coordinator and the participants have done for a transaction, with its trace id."""
+        return await admin().get_timeline(transaction_id)
+
+    @routes.get("/{transaction_id:transaction}")
+    async def get_transaction(transaction_id: TransactionId) -> TransactionDetail:
+        """Return the state of a transaction, finished or not, with operators' latest actions on it."""
+        return await admin().get_transaction(transaction_id)
+
+
+def _add_action_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin]) -> None:
+    @routes.post("/{transaction_id:path}/retry")
+    async def retry_transaction(
+        transaction_id: TransactionId, body: OperatorActionIn, key: IdempotencyKey
+    ) -> OperatorActionResult:
+        """Resume a transaction that is parked for an operator, by retrying the step that failed."""
+        return await admin().act(OperatorRequest(key, OperatorActionType.RETRY, transaction_id, **dict(body)))
+
+    @routes.post("/{transaction_id:path}/skip")
+    async def skip_step(transaction_id: TransactionId, body: SkipStepIn, key: IdempotencyKey) -> OperatorActionResult:
+        """Skip a stuck step of a parked saga by marking it as done, or as compensated if the saga is compensating.
+
+        The operator's evidence is checked against the participant's records, unless `force` is set.
+        """
+        return await admin().act(OperatorRequest(key, OperatorActionType.SKIP, transaction_id, **dict(body)))
+
+    @routes.post("/{transaction_id:path}/compensate")
+    async def compensate_transaction(
+        transaction_id: TransactionId, body: OperatorActionIn, key: IdempotencyKey
+    ) -> OperatorActionResult:
+        """Abort a transaction that has not reached its pivot, and compensate the steps that it has executed."""
+        return await admin().act(OperatorRequest(key, OperatorActionType.COMPENSATE, transaction_id, **dict(body)))
+
+    @routes.post("/{transaction_id:path}/close")
+    async def close(
+        transaction_id: TransactionId, body: CloseTransactionIn, key: IdempotencyKey
+    ) -> OperatorActionResult:
+        """End a transaction that is parked for an operator. Only its remaining local steps still run.
+
+        If other steps may be outstanding, returns 409 and lists them, unless `force` is set.
+        """
+        return await admin().act(OperatorRequest(key, OperatorActionType.CLOSE, transaction_id, **dict(body)))

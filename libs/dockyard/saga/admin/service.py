@@ -1,0 +1,300 @@
+"""The queries and operator actions behind the admin REST and gRPC APIs.
+
+An action's saga log entry, local steps and audit log record commit in one database transaction.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from sqlalchemy import text
+
+from dockyard.errors import ConflictError, DockyardError, IdempotencyKeyReusedError, InvalidRequestError, NotFoundError
+from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
+from dockyard.saga import decisions
+from dockyard.saga.admin import audit_log, rules, views
+from dockyard.saga.admin.rules import EffectsReport, ExpectedEffect, SagaTarget
+from dockyard.saga.admin.trails import fetch_trails, to_effects_report
+from dockyard.saga.admin.types import (
+    OperatorAction,
+    OperatorActionPage,
+    OperatorActionResult,
+    OperatorActionType,
+    OperatorRequest,
+    Timeline,
+    TransactionDetail,
+    TransactionPage,
+    TransactionSource,
+    TransactionSummary,
+)
+from dockyard.saga.calls import Decision
+from dockyard.saga.local_steps import LocalWork, run_local_calls
+from dockyard.saga.log import ENDED, LogAppendRequest, LogConflictError, LogRecord, StoredSaga
+from dockyard.saga.log_entries import AnyLogEntry, Skipped
+from dockyard.saga.postgres_log import append_records
+from dockyard.saga.run import Failure, transaction_id_of
+from dockyard.saga.runtime import CoordinatorRuntime, participants_of
+from dockyard.telemetry.logs import get_logger
+from dockyard.transaction import Transaction
+from dockyard.validation import IDEMPOTENCY_KEY, JUSTIFICATION, KEYWORD, OPERATOR, TRANSACTION_ID
+
+# The values of the `state` filter. The empty one selects all unfinished transactions.
+STATE_FILTERS = ("", "running", "compensating", "parked")
+EVIDENCE_CHECK_TIMEOUT_SECONDS = 5.0
+OUTCOMES = {
+    OperatorActionType.RETRY: "resumed",
+    OperatorActionType.SKIP: "skipped",
+    OperatorActionType.COMPENSATE: "aborted",
+    OperatorActionType.CLOSE: "closed-failed",
+}
+
+# Each branch uses its own partial index.
+SELECT_UNFINISHED_IDS = text(
+    """
+    (SELECT saga_id FROM sagas WHERE status IN ('running', 'compensating') AND :state IN ('', status)
+        AND saga_id > :after ORDER BY saga_id LIMIT :limit)
+    UNION ALL
+    (SELECT saga_id FROM sagas WHERE status = 'parked' AND :state IN ('', 'parked')
+        AND saga_id > :after ORDER BY saga_id LIMIT :limit)
+    """
+)
+SELECT_SAGAS_OF_TRANSACTION = text(
+    """
+    SELECT saga_id FROM sagas WHERE saga_id = :id OR (saga_id > :id || '/' AND saga_id < :id || '0')
+     ORDER BY started_at
+    """
+)
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Applied:
+    """The result of an action for the audit log, and what the participants' records must show for it to commit."""
+
+    outcome: str
+    expected: Sequence[ExpectedEffect] = ()
+    step: str = ""
+
+
+class TransactionAdmin:
+    """The operator's view of a coordinator's sagas, and of the transactions that `source` adds."""
+
+    def __init__(self, runtime: CoordinatorRuntime, source: TransactionSource | None) -> None:
+        self._runtime = runtime
+        self._context = runtime.context
+        self._source = source
+
+    async def list_transactions(self, state: str, page_size: int, page_token: str) -> TransactionPage:
+        """Return a page of unfinished transactions in id order, omitting sagas that this replica cannot read."""
+        if state not in STATE_FILTERS:
+            raise InvalidRequestError(f"state must be empty or one of {', '.join(STATE_FILTERS[1:])}, not {state!r}")
+        after, limit = _decode_cursor(page_token, "transactions", state), page_size + 1
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(SELECT_UNFINISHED_IDS, {"state": state, "after": after, "limit": limit})
+        others = await self._source.list_unfinished(state, after, limit) if self._source else ()
+        ids = sorted({*rows.column(), *(other.transaction_id for other in others)})
+        page = ids[:page_size]
+        summaries = [*others, *map(views.summarise, await self._load_readable(page))]
+        by_id = {summary.transaction_id: self._with_age(summary) for summary in summaries}
+        next_token = encode_page_token(page[-1] if len(ids) > page_size else "", "transactions", state)
+        return TransactionPage([by_id[key] for key in page if key in by_id], next_token)
+
+    async def get_transaction(self, transaction_id: str) -> TransactionDetail:
+        """Return a transaction, finished or not, with the latest actions on it. Raises `NotFoundError`."""
+        summary = await self._get_summary(TRANSACTION_ID.check("transaction_id", transaction_id))
+        return TransactionDetail(summary, (await self.list_actions(transaction_id, PAGE_SIZE, "")).actions)
+
+    async def list_actions(self, transaction_id: str, page_size: int, page_token: str) -> OperatorActionPage:
+        """Return a page of the audit log, newest first, for one transaction or for all if the id is empty."""
+        before = _decode_cursor(page_token, "actions", transaction_id)
+        async with self._context.database.read() as connection:
+            actions = await audit_log.list_newest(connection, transaction_id, before, page_size + 1)
+        last = actions[page_size - 1].action_id if len(actions) > page_size else ""
+        return OperatorActionPage(actions[:page_size], encode_page_token(last, "actions", transaction_id))
+
+    async def get_timeline(self, saga_id: str) -> Timeline:
+        """Return the timeline of the transaction that a saga belongs to. Raises `NotFoundError`."""
+        context, transaction_id = self._context, transaction_id_of(TRANSACTION_ID.check("transaction_id", saga_id))
+        async with context.database.read() as connection:
+            saga_ids = (await connection.execute(SELECT_SAGAS_OF_TRANSACTION, {"id": transaction_id})).column()
+        sagas = await self._load_readable(saga_ids)
+        has_saga = transaction_id in saga_ids
+        own = await self._source.get_timeline(transaction_id, has_saga=has_saga) if self._source else None
+        if own is None and not sagas:
+            raise NotFoundError(f"transaction {transaction_id} not found")
+        participants = (
+            participants_of(*(target.saga for target in sagas)) if has_saga else [*self._runtime.participants]
+        )
+        trails = await fetch_trails(context, participants, transaction_id, context.settings.audit_trail_timeout_seconds)
+        return views.build_timeline(context.name, own, sagas, trails, context.clock.now())
+
+    async def act(self, request: OperatorRequest) -> OperatorActionResult:
+        """Execute an operator's action once per idempotency key, and audit it even if it is rejected.
+
+        Raises:
+            InvalidRequestError: If a field is missing or malformed.
+            NotFoundError: If the transaction does not exist.
+            IdempotencyKeyReusedError: If the key was used with a different request.
+            ConflictError: If the transaction's state does not allow the action, or has changed meanwhile.
+        """
+        draft = self._draft(_validate(request))
+        try:
+            action = await self._act(request, draft)
+        except (ConflictError, IdempotencyKeyReusedError, NotFoundError) as error:
+            rejected = replace(draft, outcome=f"rejected: {error.code}")
+            _log_action("admin action rejected", rejected)
+            async with self._context.database.transaction() as connection:
+                await audit_log.store_rejection(connection, request, rejected)
+            raise
+        return OperatorActionResult(action, await self._get_summary(request.transaction_id))
+
+    async def _act(self, request: OperatorRequest, draft: OperatorAction) -> OperatorAction:
+        target = await self._load_target(request.transaction_id)
+        # Before the database transaction, which must not wait for other services.
+        reports = await self._fetch_reports(request, target)
+        draft = replace(draft, records="; ".join(map(str, reports.values())))
+        async with self._context.unit() as unit:
+            if (previous := await audit_log.claim(unit.connection, request, draft)) is not None:
+                return previous
+            tx = Transaction(unit, transaction_id_of(request.transaction_id))
+            if isinstance(target, SagaTarget):
+                applied = await self._apply_to_saga(tx, request, target)
+            else:
+                applied = await self._apply_to_other(tx, request, target)
+            if not request.force:
+                rules.verify_evidence(applied.expected, reports)
+            action = replace(draft, step=applied.step, outcome=applied.outcome)
+            await audit_log.store_outcome(unit.connection, action)
+        _log_action("admin action executed", action)
+        if isinstance(target, SagaTarget) and target.state.parked is not None:
+            await self._runtime.executor.resume(request.transaction_id)
+        return action
+
+    async def _apply_to_saga(self, tx: Transaction, request: OperatorRequest, target: SagaTarget) -> _Applied:
+        saga_id, outcome = request.transaction_id, OUTCOMES[request.action_type]
+        row = await decisions.lock(tx.connection, saga_id)
+        decision = Decision(row.decision)
+        entry = rules.decide_log_entry(request, target, decision)
+        if entry is not None:
+            await _append_entry(tx, target.stored, entry)
+        elif row.status != target.stored.status:
+            raise _concurrent_update_error()
+        if isinstance(entry, Skipped):
+            return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
+        if request.action_type is OperatorActionType.COMPENSATE:
+            await self._runtime.abort(tx, saga_id, Failure(rules.COMPENSATED_BY_OPERATOR, request.justification))
+        if request.action_type is OperatorActionType.CLOSE:
+            await _close(tx, request, target, decision)
+            tx.after_commit(partial(self._runtime.announce_close, saga_id))
+            outcome = "closed-completed" if target.completes(decision) else outcome
+            return _Applied(outcome, rules.expect_after_close(target, decision))
+        return _Applied(outcome)
+
+    async def _apply_to_other(self, tx: Transaction, request: OperatorRequest, target: TransactionSummary) -> _Applied:
+        assert self._source is not None
+        if target.status == ENDED:
+            raise ConflictError(f"the transaction has ended: {target.reason}", code="already-ended")
+        await self._source.act(tx, request, target)
+        checked = self._runtime.participants if request.action_type is OperatorActionType.CLOSE else ()
+        return _Applied(OUTCOMES[request.action_type], [ExpectedEffect(name, "", is_applied=False) for name in checked])
+
+    async def _fetch_reports(
+        self, request: OperatorRequest, target: SagaTarget | TransactionSummary
+    ) -> Mapping[str, EffectsReport]:
+        if request.action_type not in {OperatorActionType.SKIP, OperatorActionType.CLOSE}:
+            return {}
+        participants = participants_of(target.saga) if isinstance(target, SagaTarget) else [*self._runtime.participants]
+        transaction_id = transaction_id_of(request.transaction_id)
+        trails = await fetch_trails(self._context, participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
+        return {name: to_effects_report(name, trail) for name, trail in trails.items()}
+
+    async def _load_target(self, transaction_id: str) -> SagaTarget | TransactionSummary:
+        if (stored := await self._runtime.load(transaction_id)) is not None:
+            return SagaTarget.of(self._runtime.get_definition(stored.instance.saga, stored.instance.version), stored)
+        if self._source is not None and (summary := await self._source.get(transaction_id)) is not None:
+            return summary
+        raise NotFoundError(f"transaction {transaction_id} not found")
+
+    async def _load_readable(self, saga_ids: Sequence[str]) -> list[SagaTarget]:
+        """Load, in the given order, those sagas whose log and definition this replica knows."""
+        by_id = await self._runtime.log.load(saga_ids)
+        return [
+            SagaTarget.of(saga, stored)
+            for saga_id in saga_ids
+            if (stored := by_id.get(saga_id))
+            and (saga := self._runtime.sagas.get((stored.instance.saga, stored.instance.version)))
+        ]
+
+    async def _get_summary(self, transaction_id: str) -> TransactionSummary:
+        target = await self._load_target(transaction_id)
+        return self._with_age(views.summarise(target) if isinstance(target, SagaTarget) else target)
+
+    def _with_age(self, summary: TransactionSummary) -> TransactionSummary:
+        return replace(summary, age_seconds=max((self._context.clock.now() - summary.since).total_seconds(), 0.0))
+
+    def _draft(self, request: OperatorRequest) -> OperatorAction:
+        return OperatorAction(
+            action_id=self._context.ids.new("act"),
+            transaction_id=request.transaction_id,
+            action_type=request.action_type,
+            step=request.step,
+            operator=request.operator,
+            justification=request.justification,
+            evidence=request.evidence,
+            outcome="",
+            at=self._context.clock.now(),
+            forced=request.force,
+            records="",
+        )
+
+
+async def _append_entry(tx: Transaction, stored: StoredSaga, entry: AnyLogEntry) -> None:
+    record = LogRecord(stored.records[-1].seq + 1, tx.now, entry)
+    try:
+        await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, [record])])
+    except LogConflictError:
+        raise _concurrent_update_error() from None
+
+
+async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, decision: Decision) -> None:
+    """Run the local steps or compensations that a closed saga still needs. A forced close ignores their failures."""
+    instance = target.stored.instance
+    run = target.saga.new_run(instance.saga_id, instance.input, target.state.results)
+    if not target.completes(decision):
+        run = run.failed_with(rules.get_closing_failure(request, target))
+        await decisions.record(tx.connection, {instance.saga_id: Decision.ABORT})
+    for call in rules.list_closing_calls(target, decision):
+        (outcome,) = await run_local_calls(tx.unit, [LocalWork(call, run, tx.traceparent)])
+        if isinstance(outcome, DockyardError) and not request.force:
+            raise ConflictError(
+                f"the local step {call.key} failed: {outcome.message}; use `force` to close without it",
+                code="steps-outstanding",
+                details={"outstanding": call.key},
+            )
+
+
+def _validate(request: OperatorRequest) -> OperatorRequest:
+    IDEMPOTENCY_KEY.check("idempotency_key", request.key)
+    TRANSACTION_ID.check("transaction_id", request.transaction_id)
+    OPERATOR.check("operator", request.operator)
+    JUSTIFICATION.check("justification", request.justification)
+    if request.evidence or request.action_type is OperatorActionType.SKIP:
+        JUSTIFICATION.check("evidence", request.evidence)
+    if request.step:
+        KEYWORD.check("step", request.step)
+    return request
+
+
+def _decode_cursor(page_token: str, collection: str, filter_value: str) -> str:
+    cursor = decode_page_token(page_token, collection, filter_value)
+    return cursor and TRANSACTION_ID.check("page_token", cursor)
+
+
+def _concurrent_update_error() -> ConflictError:
+    return ConflictError("the transaction was modified concurrently; check its state again", code="concurrent-update")
+
+
+def _log_action(message: str, action: OperatorAction) -> None:
+    fields = ("transaction_id", "action_type", "step", "operator", "justification", "outcome")
+    log.warning(message, extra={name: getattr(action, name) for name in fields})

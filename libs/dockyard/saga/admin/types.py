@@ -1,0 +1,242 @@
+"""The data of the admin API, and the interface through which a service adds transactions that have no saga."""
+
+import hashlib
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from enum import StrEnum
+from typing import Literal, Protocol
+
+from dockyard.transaction import Transaction
+
+TransactionStatus = Literal["running", "compensating", "parked", "ended"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TransactionSummary:
+    """The state of one distributed transaction, as operators see it.
+
+    Attributes:
+        transaction_id: The saga's id.
+        kind: The saga's name.
+        status: `parked` means that the transaction waits for an operator.
+        phase: The status in more detail, such as `parked-compensating`.
+        reason: The reason for parking the transaction, or its outcome if it has ended.
+        waits_for: What an unfinished transaction is waiting for.
+        started_at: When the transaction started.
+        since: The time of its last progress.
+        age_seconds: The time since its last progress. The framework computes it.
+        skippable: The steps that an operator may skip with evidence, starting with the stuck one.
+        step: The current step of a saga.
+    """
+
+    transaction_id: str
+    kind: str
+    status: TransactionStatus
+    phase: str
+    reason: str = ""
+    waits_for: str = ""
+    started_at: datetime
+    since: datetime
+    age_seconds: float = 0.0
+    skippable: tuple[str, ...] = ()
+    step: str = ""
+
+
+class OperatorActionType(StrEnum):
+    """What an operator can do to a transaction: resume it, skip a step, abort it, or end it without further steps."""
+
+    RETRY = "retry"
+    SKIP = "skip"
+    COMPENSATE = "compensate"
+    CLOSE = "close"
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorRequest:
+    """An operator's request to act on a transaction.
+
+    Attributes:
+        key: The request's idempotency key.
+        action_type: The requested action.
+        transaction_id: The transaction to act on.
+        operator: The operator's name, for the audit log.
+        justification: The reason, for the audit log.
+        step: The step to skip. Empty selects the step that is stuck.
+        evidence: The operator's evidence that the step was done by hand, or that nothing is left to do.
+        force: Act even if steps are outstanding or the participants' records contradict the evidence.
+    """
+
+    key: str
+    action_type: OperatorActionType
+    transaction_id: str
+    operator: str
+    justification: str
+    step: str = ""
+    evidence: str = ""
+    force: bool = False
+
+    @property
+    def fingerprint(self) -> bytes:
+        """A hash of the request's content, which detects the reuse of a key. It is the same for REST and gRPC."""
+        content = (self.action_type, self.transaction_id, self.operator, self.justification, self.step, self.evidence)
+        return hashlib.sha256("\0".join((*content, str(self.force))).encode()).digest()
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorAction:
+    """An entry in the audit log of operators' actions.
+
+    `outcome` is the result, or `rejected: <error code>`. `records` is what the participants reported when the evidence
+    was checked.
+    """
+
+    action_id: str
+    transaction_id: str
+    action_type: OperatorActionType
+    step: str
+    operator: str
+    justification: str
+    evidence: str
+    outcome: str
+    at: datetime
+    forced: bool
+    records: str
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorActionResult:
+    """The audit log entry of an operator's action, and the transaction's state after it."""
+
+    action: OperatorAction
+    transaction: TransactionSummary
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionDetail:
+    """A transaction with the latest actions of operators on it, newest first."""
+
+    transaction: TransactionSummary
+    actions: list[OperatorAction]
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionPage:
+    """A page of transactions. The token is empty on the last page."""
+
+    transactions: list[TransactionSummary]
+    next_page_token: str
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorActionPage:
+    """A page of the audit log. The token is empty on the last page."""
+
+    actions: list[OperatorAction]
+    next_page_token: str
+
+
+class TimelineEntryKind(StrEnum):
+    """The source of a timeline entry.
+
+    Attributes:
+        EVENT: The coordinating service's own event.
+        LOG: The saga log: attempts and their results.
+        MESSAGE: A message that the service published or consumed.
+        EFFECT: A participant's audit trail.
+        UNAVAILABLE: A placeholder for an audit trail that could not be fetched. It has the time of the query.
+        PURGED: A placeholder for records that were deleted after their retention period. It has the time of the query.
+    """
+
+    EVENT = "event"
+    LOG = "log"
+    MESSAGE = "message"
+    EFFECT = "effect"
+    UNAVAILABLE = "unavailable"
+    PURGED = "purged"
+
+
+@dataclass(frozen=True, slots=True)
+class TimelineEntry:
+    """One thing that a service did for a transaction. `attempt` is 0 unless the entry is a failed attempt of a step."""
+
+    at: datetime
+    service: str
+    description: str
+    step: str = ""
+    attempt: int = 0
+    detail: str = ""
+    kind: TimelineEntryKind = TimelineEntryKind.EVENT
+
+
+@dataclass(frozen=True, slots=True)
+class HoldInterval:
+    """A period in which a participant held a resource for a transaction. `until` is None while it is still held."""
+
+    description: str
+    service: str
+    since: datetime
+    until: datetime | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Timeline:
+    """The chronological record of a transaction across all services, with its current progress.
+
+    Attributes:
+        transaction_id: The transaction's id, without a saga's suffix.
+        trace_id: The trace of the request that started the transaction.
+        kind: The name of the transaction's newest saga.
+        state: The state of that saga: running, compensating, parked, completed, compensated or forced.
+        waits_for: What an unfinished transaction is waiting for.
+        waits_since: Since when it has been waiting.
+        entries: What happened, oldest first.
+        holds: The resources that participants held, oldest first.
+    """
+
+    transaction_id: str
+    trace_id: str
+    kind: str
+    state: str
+    waits_for: str = ""
+    waits_since: datetime | None = None
+    entries: tuple[TimelineEntry, ...] = ()
+    holds: tuple[HoldInterval, ...] = ()
+
+
+class TransactionSource(Protocol):
+    """The interface that adds transactions without a saga, such as choreographed ones, to the admin API.
+
+    Pass an implementation to `Service.coordinator`. The framework adds paging, idempotency, the audit log, the check of
+    evidence and the participants' audit trails.
+    """
+
+    async def list_unfinished(self, status: str, after: str, limit: int) -> Sequence[TransactionSummary]:
+        """Return the first `limit` unfinished transactions with ids above `after`, with any status if it is empty."""
+        ...
+
+    async def filter_unfinished(self, transaction_ids: Sequence[str]) -> Collection[str]:
+        """Return those of the transactions that are unfinished, so that participants keep their records."""
+        ...
+
+    async def get(self, transaction_id: str) -> TransactionSummary | None:
+        """Return a transaction that has no saga, finished or not, or None if it is unknown."""
+        ...
+
+    async def act(self, tx: Transaction, request: OperatorRequest, transaction: TransactionSummary) -> None:
+        """Apply an operator's action to an unfinished transaction that `get` has just returned.
+
+        Closing must end the transaction as failed. It is rolled back if a participant still has an effect of the
+        transaction, unless the operator forces it.
+
+        Raises:
+            ConflictError: If the transaction's state does not allow the action.
+        """
+        ...
+
+    async def get_timeline(self, transaction_id: str, *, has_saga: bool) -> Timeline | None:
+        """Return the service's own part of any transaction's timeline, or None if it has none.
+
+        If the transaction has sagas, the framework adds their logs and takes the progress from the newest one.
+        """
+        ...

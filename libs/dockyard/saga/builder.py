@@ -1,0 +1,324 @@
+"""The public API that declares a saga."""
+
+import copy
+import dataclasses
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Generic, Self, TypeVar
+
+import msgspec
+import pydantic
+from google.protobuf.message import Message
+
+from dockyard.participant.action import Action
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.payloads import Codec
+from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, compile_saga
+from dockyard.saga.definition import InvalidSagaDefinitionError, RetryPolicy, StepKind
+from dockyard.saga.run import SagaRun, SagaStep
+from dockyard.saga.steps import ActionStep, DeclaredStep, ExternalStep, LocalStep, StepOptions, UndoStep
+from dockyard.transaction import Transaction
+
+InputT = TypeVar("InputT")
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+StepT = TypeVar("StepT", bound=DeclaredStep[Any])
+
+LocalFunction = Callable[[Transaction, SagaRun[InputT]], Awaitable[ResultT]]
+
+# Before the pivot, compensating is cheap and other transactions may be waiting for the same resources. The attempts
+# last about 20 seconds if a participant is down, and 100 if each one times out.
+SHORT_RETRY = RetryPolicy(attempts_max=14, first_delay_seconds=0.1, delay_seconds_max=2.0)
+# For steps that must succeed. A reachable participant may fail for more than a minute before the saga is parked.
+LONG_RETRY = RetryPolicy(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)
+TIMEOUT_SECONDS = 5.0
+# Each two-phase commit holds locks while it waits for others, so more of them at once only block each other
+# (thrashing: Gray and Reuter, "Transaction Processing", 1993).
+TWO_PHASE_CONCURRENCY_MAX = 12
+
+
+class Saga(Generic[InputT]):
+    """A transaction across services: steps that either all complete, or are compensated in reverse order.
+
+    Declare the steps in execution order, then pass the saga to `Service.coordinator`::
+
+        booking = Saga("book-trip", input=TripRequest)
+        room = booking.step(RESERVE_ROOM, lambda run: RoomRequest(hotel_id=run.input.hotel_id))
+
+        @booking.pivot
+        async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+            tx.session.add(Trip(id=run.id, price=run[room].price))
+
+    The pivot is the point of no return. If it or an earlier step raises `RejectedError`, or an earlier step runs out of
+    attempts, the saga compensates. Later steps must succeed: if one does not, the saga is parked for an operator.
+    Without a declared pivot, every step is before it. Follows Garcia-Molina and Salem, "Sagas", SIGMOD 1987.
+
+    Args:
+        name: The name under which instances are stored.
+        input: The type of the input: a Pydantic model, dataclass, msgspec struct or protobuf message.
+        version: An instance always runs on the version that it started with. To change the steps or their names,
+            declare a new version, and keep passing the old one to the coordinator until its instances have ended.
+        sensitive: The top-level fields of the input that are erased from the database when the saga ends.
+        retry: The default retry policy before the pivot: 14 attempts, up to 2 seconds apart.
+        completion_retry: The default retry policy of the pivot and later steps, and the policy of compensations: 60
+            attempts, up to 2 seconds apart. Attempts during a participant's outage are not counted.
+        outage_wait_seconds: How long after its start the saga waits for an unreachable participant before the pivot,
+            beyond the retry limit. It does not apply to the TCC and two-phase variants, which hold resources.
+        concurrency_max: The number of instances that run at once in one process. Unlimited by default.
+        first_step: The name under which the saga's start and its `on_failure` function appear in logs and traces.
+
+    Raises:
+        InvalidSagaDefinitionError: From any method, or from `Service.coordinator`, if the declaration is invalid.
+    """
+
+    def __init__(  # noqa: PLR0913  (independent keyword-only options)
+        self,
+        name: str,
+        *,
+        input: type[InputT],  # noqa: A002  (the same word as in `run.input`)
+        version: int = 1,
+        sensitive: Collection[str] = (),
+        retry: RetryPolicy = SHORT_RETRY,
+        completion_retry: RetryPolicy = LONG_RETRY,
+        outage_wait_seconds: float = 0.0,
+        concurrency_max: int | None = None,
+        first_step: str = "start",
+    ) -> None:
+        self._declaration = Declaration(Codec(input), tuple(sensitive), first_step, retry, completion_retry)
+        self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, concurrency_max, outage_wait_seconds)
+        fields = _stored_field_names(input)
+        if unknown := [field for field in sensitive if field not in fields]:
+            raise self._error(f"the sensitive field {unknown[0]!r} is not one of {', '.join(fields)}")
+
+    @property
+    def name(self) -> str:
+        """The name under which instances are stored."""
+        return self._variant.name
+
+    @property
+    def version(self) -> int:
+        """The version that new instances of this declaration run on."""
+        return self._variant.version
+
+    def step(
+        self,
+        action: Action[RequestT, ResultT],
+        request: Callable[[SagaRun[InputT]], RequestT],
+        *,
+        name: str = "",
+        pivot: bool = False,
+        compensate: bool = True,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+    ) -> SagaStep[ResultT]:
+        """Add a step that calls a participant's action, and return the key to its result.
+
+        Args:
+            action: The action's contract. The participant's address must be in the settings' `peers`.
+            request: Builds the request. It runs for every attempt and must always return the same value.
+            name: Defaults to the action's name. Set it if the saga calls the same action twice.
+            pivot: Make this step the pivot. The saga can be aborted only until this step is about to be sent.
+            compensate: Pass False if the action has no effect to reverse, such as a check.
+            retry: Replaces the saga's retry policy for this step.
+            timeout_seconds: The timeout of each attempt.
+        """
+        options = self._options(retry, timeout_seconds, pivot=pivot, compensate=compensate)
+        return self._add(ActionStep(action, request, name, options))
+
+    def undo(
+        self,
+        action: Action[Any, Any],
+        *,
+        step: str = "",
+        name: str = "",
+        pivot: bool = False,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+    ) -> None:
+        """Add a step that compensates an action of an earlier saga with the same transaction id.
+
+        This cancels a completed transaction. A compensation cannot be reversed, so the step must be the pivot or come
+        after it. It takes effect once, however many sagas request it.
+
+        Args:
+            action: The action to compensate.
+            step: The `name` that the earlier saga gave its step, if any.
+            name: The name of this step. Defaults to `undo-<step>`.
+            pivot: Make this step the pivot, so that the saga fails if the participant rejects the compensation.
+            retry: Replaces the saga's retry policy for this step.
+            timeout_seconds: The timeout of each attempt.
+        """
+        options, key = self._options(retry, timeout_seconds, pivot=pivot), step or action.name
+        if options.kind is StepKind.COMPENSATABLE:
+            raise self._error(f"undoing {key} cannot be reversed: pass `pivot=True`, or move it after the pivot")
+        self._add(UndoStep(action, key, name or f"undo-{key}", options))
+
+    def local(
+        self,
+        *,
+        name: str = "",
+        compensate: bool = True,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+    ) -> Callable[[LocalFunction[InputT, ResultT]], LocalStep[InputT, ResultT]]:
+        """Return a decorator that adds a step `(tx, run) -> result` in the coordinator's own database.
+
+        The step takes effect exactly once, because its writes commit with an idempotency record. Its return annotation
+        is the type of its result. Before the pivot, declare its compensation with `@step.compensate`.
+
+        Args:
+            name: Defaults to the function's name, with hyphens for underscores.
+            compensate: Pass False if the step has no effect to reverse.
+            retry: Replaces the saga's retry policy for this step.
+            timeout_seconds: The timeout of each attempt.
+        """
+        options = self._options(retry, timeout_seconds, compensate=compensate)
+        return lambda function: self._add(LocalStep(function, name, options))
+
+    def external(
+        self,
+        *,
+        name: str = "",
+        pivot: bool = False,
+        compensate: bool = True,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+    ) -> Callable[[Callable[[SagaRun[InputT]], Awaitable[ResultT]]], ExternalStep[InputT, ResultT]]:
+        """Return a decorator that adds a step `(run) -> result` that calls an outside system, without a transaction.
+
+        The step runs at least once: results are logged lazily, so after a crash any completed step may run again, even
+        at the same time as its compensation. Send `run.id` as the idempotency key. Raise `RejectedError` to fail the
+        saga; any other error is retried. Before the pivot, declare its compensation with `@step.compensate`.
+
+        Args:
+            name: Defaults to the function's name, with hyphens for underscores.
+            pivot: Make this step the pivot.
+            compensate: Pass False if the step has no effect to reverse.
+            retry: Replaces the saga's retry policy for this step.
+            timeout_seconds: The timeout of each attempt.
+        """
+        options = self._options(retry, timeout_seconds, pivot=pivot, compensate=compensate)
+        return lambda function: self._add(ExternalStep(function, name, options))
+
+    def pivot(self, function: LocalFunction[InputT, None]) -> None:
+        """Add a local step `(tx, run)` as the pivot. Its writes commit together with the decision to complete.
+
+        It does not run if the saga was aborted first. It may raise `RejectedError` to make the saga compensate. The
+        step has the function's name, with hyphens for underscores.
+        """
+        step = LocalStep(function, "", self._options(None, TIMEOUT_SECONDS, pivot=True))
+        if step.result_codec.type is not type(None):
+            raise self._error(f"the pivot {step.name} must return None")
+        self._add(step)
+
+    @contextmanager
+    def parallel(self) -> Iterator[None]:
+        """Run the steps that the `with` block declares at the same time. They cannot use each other's results."""
+        if self._declaration.open_group:
+            raise self._error("parallel blocks cannot be nested")
+        self._declaration.open_group = f"group-{len(self._declaration.steps)}"
+        try:
+            yield
+        finally:
+            self._declaration.open_group = ""
+
+    def on_failure(self, function: LocalFunction[InputT, None]) -> None:
+        """Declare a local function `(tx, run)` that takes effect once, after all compensations of a failed saga.
+
+        Use it to close the record for which the saga was started. `run.failure` is the reason.
+        """
+        self._check_new_hook("on_failure", self._declaration.on_failure)
+        self._declaration.on_failure = function
+
+    def on_abort(self, function: LocalFunction[InputT, None]) -> None:
+        """Declare a function `(tx, run)` that runs in the transaction that aborts the saga, before it compensates.
+
+        A saga is aborted by `Coordinator.abort`, by an operator, or when a participant's hold expires. `run.failure` is
+        the reason. The run has no step results.
+        """
+        self._check_new_hook("on_abort", self._declaration.on_abort)
+        self._declaration.on_abort = function
+
+    def prefetch(self, function: Callable[[Transaction, Sequence[SagaRun[InputT]]], Awaitable[object]]) -> None:
+        """Declare a function `(tx, runs)` that loads, with one query, what a batch of local steps will read.
+
+        This is an optimisation. Return the loaded rows, so that the session keeps them.
+        """
+        self._check_new_hook("prefetch", self._declaration.prefetch)
+        self._declaration.prefetch = function
+
+    def as_tcc(self, *, parallel: bool = False) -> Self:
+        """Return the same transaction as try-confirm-cancel (TCC), named `<name>-tcc`.
+
+        Each action before the pivot creates a hold, which is confirmed after the pivot or cancelled. No effect is final
+        before the decision. The participants must implement `try_`, `confirm` and `cancel`, and the pivot must be
+        local. See Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 2014.
+
+        Args:
+            parallel: Send all tries at once, even those that the saga declares in sequence.
+        """
+        name, limit = f"{self.name}-tcc", self._variant.concurrency_max
+        return self._derive(Variant(name, self.version, ExecutionMode.RESERVE, limit, parallel_tries=parallel))
+
+    def as_two_phase(self, *, concurrency_max: int = TWO_PHASE_CONCURRENCY_MAX) -> Self:
+        """Return the same transaction as a two-phase commit, named `<name>-twophase`.
+
+        Each action before the pivot runs in a prepared transaction, which holds its locks until the decision. Prepares
+        run one at a time, even in a `parallel` block: declare them in the same order in all sagas to avoid deadlocks.
+        The pivot must be local. See ADR 10.
+
+        Args:
+            concurrency_max: The number of instances that run at once in one process. The others wait without locks.
+        """
+        return self._derive(Variant(f"{self.name}-twophase", self.version, ExecutionMode.PREPARE, concurrency_max))
+
+    def compile(self) -> CompiledSaga:
+        """Check the declaration and build its plan. `Service.coordinator` calls this, and no step can follow it."""
+        return compile_saga(self._declaration, self._variant)
+
+    def _derive(self, variant: Variant) -> Self:
+        if self._variant.mode is not ExecutionMode.IMMEDIATE:
+            raise self._error("call `as_tcc` and `as_two_phase` on the original saga")
+        derived = copy.copy(self)
+        derived._variant = variant
+        return derived
+
+    def _options(
+        self, retry: RetryPolicy | None, timeout_seconds: float, *, pivot: bool = False, compensate: bool = True
+    ) -> StepOptions:
+        earlier_pivot = next((step for step in self._declaration.steps if step.options.kind is StepKind.PIVOT), None)
+        if pivot and earlier_pivot:
+            raise self._error(f"there can be only one pivot, and it is {earlier_pivot.name}")
+        if pivot and self._declaration.open_group:
+            raise self._error("the pivot cannot be in a parallel block")
+        kind = StepKind.PIVOT if pivot else StepKind.RETRIABLE if earlier_pivot else StepKind.COMPENSATABLE
+        needs_compensation = compensate and kind is StepKind.COMPENSATABLE
+        return StepOptions(kind, self._declaration.open_group, retry, timeout_seconds, needs_compensation)
+
+    def _add(self, step: StepT) -> StepT:
+        if self._declaration.is_compiled:
+            raise self._error(f"declare the step {step.name} before `service.coordinator`")
+        if step.name in {self._declaration.first_step, *(other.name for other in self._declaration.steps)}:
+            raise self._error(f"two steps are named {step.name}; pass another `name`")
+        self._declaration.steps.append(step)
+        return step
+
+    def _check_new_hook(self, name: str, existing: object) -> None:
+        if self._declaration.is_compiled:
+            raise self._error(f"declare {name} before `service.coordinator`")
+        if existing is not None:
+            raise self._error(f"{name} is already declared")
+
+    def _error(self, problem: str) -> InvalidSagaDefinitionError:
+        return InvalidSagaDefinitionError(f"saga {self.name}: {problem}")
+
+
+def _stored_field_names(input_type: type[Any]) -> list[str]:
+    """Return the keys that a value of this type has in the saga log."""
+    if issubclass(input_type, Message):
+        return list(input_type.DESCRIPTOR.fields_by_name)
+    if issubclass(input_type, pydantic.BaseModel):
+        return [field.serialization_alias or name for name, field in input_type.model_fields.items()]
+    if issubclass(input_type, msgspec.Struct):
+        return [field.encode_name for field in msgspec.structs.fields(input_type)]
+    return [field.name for field in dataclasses.fields(input_type)]

@@ -1,0 +1,185 @@
+"""The public API that starts, aborts, awaits and inspects sagas."""
+
+import asyncio
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeVar
+
+from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, literal_column, select, table
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import InDoubtError
+from dockyard.participant.action import Action
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.coordinators import CoordinatorDirectory
+from dockyard.resilience.deadline import Deadline
+from dockyard.runtime.failpoints import declare
+from dockyard.runtime.ids import is_sortable_id
+from dockyard.saga.admin.service import TransactionAdmin
+from dockyard.saga.admin.types import Timeline, TransactionSource
+from dockyard.saga.builder import TIMEOUT_SECONDS, Saga
+from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.definition import InvalidSagaDefinitionError, SagaCommand
+from dockyard.saga.executor import saga_failpoints
+from dockyard.saga.outcome_service import OutcomeService
+from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
+from dockyard.saga.runtime import CoordinatorRuntime
+from dockyard.saga.step_invoker import CommandContext
+from dockyard.transaction import Transaction
+from dockyard.validation import TRANSACTION_ID
+
+InputT = TypeVar("InputT")
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+
+SAGAS = table("sagas", column("saga_id", Text), column("status", Text), column("parked_reason", Text))
+SUFFIX_PATTERN = re.compile(r"(/[A-Za-z0-9_-]{1,40}){0,4}")
+
+
+class RunningCoordinator:
+    """The parts of a coordinator that exist while its service runs."""
+
+    def __init__(
+        self, context: ServiceContext, sagas: Mapping[tuple[str, int], CompiledSaga], source: TransactionSource | None
+    ) -> None:
+        self.runtime = CoordinatorRuntime(context, sagas)
+        self.outcomes = OutcomeService(self.runtime, source)
+        self.admin = TransactionAdmin(self.runtime, source)
+        context.get(CoordinatorDirectory).add(context.name, self.outcomes)
+
+
+def compile_sagas(sagas: Sequence[Saga[Any]]) -> dict[tuple[str, int], CompiledSaga]:
+    """Compile sagas, and return them by name and version. Raises `InvalidSagaDefinitionError`."""
+    compiled: dict[tuple[str, int], CompiledSaga] = {}
+    for saga in sagas:
+        if (saga.name, saga.version) in compiled:
+            raise InvalidSagaDefinitionError(f"version {saga.version} of saga {saga.name} is declared twice")
+        compiled[saga.name, saga.version] = saga.compile()
+        declare(*saga_failpoints(compiled[saga.name, saga.version].plan))
+    return compiled
+
+
+class Coordinator:
+    """A service's access to its sagas. `Service.coordinator` returns it.
+
+    Attributes:
+        sagas: The compiled sagas by name and version, for the framework's test tools.
+    """
+
+    def __init__(
+        self, sagas: Mapping[tuple[str, int], CompiledSaga], running: Callable[[], RunningCoordinator]
+    ) -> None:
+        self.sagas = sagas
+        self._running = running
+
+    def start(self, tx: Transaction, saga: Saga[InputT], saga_id: str, saga_input: InputT) -> None:
+        """Start a saga if and when `tx` commits. From then on it reaches an end or is parked, even after a crash.
+
+        Args:
+            tx: The transaction that stores the saga together with the caller's other writes.
+            saga: One of the sagas that were passed to `Service.coordinator`.
+            saga_id: A transaction id from `tx.new_id`. Nothing happens if a saga with this id exists. A later saga of
+                the same transaction, such as its cancellation, adds a suffix: `f"{trip_id}/cancel"`.
+            saga_input: The value that the steps get as `run.input`.
+
+        Raises:
+            ValueError: If the coordinator does not have the saga, or the id has another form.
+        """
+        compiled = self.sagas.get((saga.name, saga.version))
+        if compiled is None:
+            raise ValueError(f"version {saga.version} of saga {saga.name} was not passed to `service.coordinator`")
+        _check_saga_id(saga_id, compiled.mode)
+        self._running().runtime.start(tx, compiled, saga_id, saga_input)
+
+    async def abort(self, tx: Transaction, saga_id: str, code: str, message: str) -> bool:
+        """Make a saga compensate, on whichever replica it runs, unless it has reached its pivot.
+
+        The decision and the saga's `on_abort` function commit with `tx`. The pivot cannot commit at the same time.
+
+        Args:
+            tx: The transaction that records the decision. It locks the saga until it ends.
+            saga_id: The id that was passed to `start` in an earlier transaction.
+            code: A stable identifier of the reason, such as `cancel-requested`. It becomes `run.failure.code`, unless
+                a step has already failed.
+            message: The reason for humans.
+
+        Returns:
+            True if the saga will not complete, whether or not this call decided that. False if it is too late.
+
+        Raises:
+            NotFoundError: If there is no such saga.
+        """
+        if not code:
+            raise ValueError("an abort needs a code, such as 'cancel-requested'")
+        return await self._running().runtime.abort(tx, saga_id, Failure(code, message))
+
+    async def wait(self, saga_id: str, timeout_seconds: float) -> SagaStatus:
+        """Wait until a saga has ended or is parked, on whichever replica it runs, and return its status.
+
+        Call it after the transaction that started the saga has committed. After `timeout_seconds`, or when the service
+        shuts down, it returns the status `running` or `compensating`, and the saga continues.
+
+        Raises:
+            NotFoundError: If there is no such saga, or it was purged after the retention period.
+            UnavailableError: If the status had to be read from the database, and that failed.
+        """
+        return await self._running().runtime.wait(TRANSACTION_ID.check("saga_id", saga_id), timeout_seconds)
+
+    async def timeline(self, transaction_id: str) -> Timeline:
+        """Return what a transaction's sagas and participants have done, in order, with the id of its trace.
+
+        A participant that does not respond within `audit_trail_timeout_seconds` is shown as unavailable.
+
+        Raises:
+            NotFoundError: If there is no such transaction.
+        """
+        return await self._running().admin.get_timeline(transaction_id)
+
+    def parked_reason(self, transaction_id: SQLColumnExpression[str]) -> ScalarSelect[str]:
+        """Return a SQL expression for the reason why a saga of a transaction is parked, or NULL if none is.
+
+        Use it to show the reason in the service's own queries: `select(Trip, sagas.parked_reason(Trip.id))`.
+        """
+        # The ids of a transaction's sagas are its own id, and that id followed by "/", which sorts just before "0".
+        in_transaction = SAGAS.c.saga_id.between(transaction_id, transaction_id.concat("0"))
+        is_parked = SAGAS.c.status == literal_column("'parked'")  # A literal, so that the partial index applies.
+        return select(SAGAS.c.parked_reason).where(in_transaction, is_parked).limit(1).scalar_subquery()
+
+    async def call(
+        self,
+        action: Action[RequestT, ResultT],
+        transaction_id: str,
+        request: RequestT,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+    ) -> ResultT:
+        """Call an action once, outside any saga: nothing logs, retries or compensates it.
+
+        One of the coordinator's sagas must use the same participant. A repeated call with the same transaction id
+        returns the first result.
+
+        Raises:
+            RejectedError: If the participant rejects the request.
+            UnavailableError: If the call had no effect.
+            InDoubtError: If the call may have taken effect.
+        """
+        runtime = self._running().runtime
+        deadline = Deadline.after(timeout_seconds, runtime.context.clock.monotonic())
+        command = SagaCommand(action.participant, action.name, transaction_id, request, action=action)
+        context = CommandContext(transaction_id, action.name, Operation.DO, 1, deadline)
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                result = await runtime.participants[action.participant].execute(command, context)
+        except TimeoutError:
+            raise InDoubtError(f"{action.participant} did not respond in time", code="timeout") from None
+        return action.result_codec.from_json(result)
+
+
+def _check_saga_id(saga_id: str, mode: ExecutionMode) -> None:
+    transaction_id = transaction_id_of(saga_id)
+    if not (is_sortable_id(transaction_id) and SUFFIX_PATTERN.fullmatch(saga_id, len(transaction_id))):
+        raise ValueError(
+            f"a saga id must be a result of `tx.new_id(prefix)` with an optional `/suffix`, not {saga_id!r}:"
+            " the time in the id tells when its records may be purged"
+        )
+    if saga_id != transaction_id and mode is not ExecutionMode.IMMEDIATE:
+        raise ValueError(f"the id of a TCC or two-phase transaction cannot have a suffix, as {saga_id!r} does")

@@ -1,0 +1,68 @@
+"""The decision log: the column `decision` of a saga's row, which an abort and the pivot compete for.
+
+Each sets it in its own database transaction, together with its other writes, and only if it is still empty. The row
+lock orders them, so exactly one wins. See docs/coordination.md.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.connection import Connection, Row
+from dockyard.errors import NotFoundError, RejectedError
+from dockyard.saga.calls import Decision
+from dockyard.saga.run import Failure
+
+RECORD = text(
+    """
+    UPDATE sagas SET decision = CASE sagas.decision WHEN '' THEN wanted.decision ELSE sagas.decision END
+      FROM unnest(:saga_ids, :decisions) AS wanted (saga_id, decision)
+     WHERE sagas.saga_id = wanted.saga_id
+    RETURNING sagas.saga_id, sagas.decision, abort_code, abort_message
+    """
+).bindparams(*text_arrays("saga_ids", "decisions"))
+WITHDRAW = text("UPDATE sagas SET decision = '' WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
+LOCK = text("SELECT saga, version, status, decision, input::text FROM sagas WHERE saga_id = :saga_id FOR UPDATE")
+ABORT = text(
+    "UPDATE sagas SET decision = 'abort', abort_code = :code, abort_message = :message WHERE saga_id = :saga_id"
+)
+
+
+async def record(connection: Connection, wanted: Mapping[str, Decision]) -> Mapping[str, RejectedError]:
+    """Record the decisions of the sagas that have none, and return a rejection for each commit that came too late."""
+    if not wanted:
+        return {}
+    saga_ids = sorted(wanted)  # So that two replicas lock the rows in the same order.
+    params = {"saga_ids": saga_ids, "decisions": [wanted[saga_id].value for saga_id in saga_ids]}
+    rows = {row.saga_id: row for row in await connection.execute(RECORD, params)}
+    return {
+        saga_id: _to_rejection(rows.get(saga_id))
+        for saga_id, decision in wanted.items()
+        if decision is Decision.COMMIT and (saga_id not in rows or rows[saga_id].decision != decision)
+    }
+
+
+def _to_rejection(row: Row | None) -> RejectedError:
+    if row is None or not row.abort_code:
+        return RejectedError("the saga has already ended", code="already-ended")
+    return RejectedError(row.abort_message, code=row.abort_code)
+
+
+async def withdraw_commits(connection: Connection, saga_ids: Sequence[str]) -> None:
+    """Take back decisions to commit that the same transaction recorded, because their pivots failed."""
+    if saga_ids:
+        await connection.execute(WITHDRAW, {"saga_ids": saga_ids})
+
+
+async def lock(connection: Connection, saga_id: str) -> Row:
+    """Lock a saga's row, and return its saga, version, status, decision and input. Raises `NotFoundError`."""
+    row: Row | None = (await connection.execute(LOCK, {"saga_id": saga_id})).one_or_none()
+    if row is None:
+        raise NotFoundError(f"saga {saga_id} not found")
+    return row
+
+
+async def record_abort(connection: Connection, saga_id: str, failure: Failure) -> None:
+    """Record the decision to abort a saga whose row the caller has locked and found undecided."""
+    await connection.execute(ABORT, {"saga_id": saga_id, "code": failure.code, "message": failure.message})

@@ -1,0 +1,136 @@
+"""The coordinator's responses to participants: the outcome of an expired hold, and which transactions have ended.
+
+This is the coordinator's side of the termination protocol. An undecided saga is aborted first, and only committed
+decisions are returned. See docs/coordination.md.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+import grpc
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.purge import SECONDS_PER_DAY
+from dockyard.errors import DockyardError, InvalidRequestError
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.runtime.ids import is_sortable_id, min_id_at
+from dockyard.saga.admin.types import TransactionSource
+from dockyard.saga.calls import Decision
+from dockyard.saga.log import ENDED
+from dockyard.saga.run import Failure
+from dockyard.saga.runtime import CoordinatorRuntime
+from dockyard.telemetry.logs import get_logger
+from dockyard.transaction import Transaction
+from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
+
+COORDINATOR_SERVICE = coordination_pb2.DESCRIPTOR.services_by_name["CoordinatorService"].full_name
+HOLD_EXPIRED = Failure("hold-expired", "a participant waited too long for the decision")
+# Participants send up to 100 ids per `Resolve` call and up to 1,000 per `ListEnded` call.
+TRANSACTIONS_MAX = 1000
+OUTCOME_TO_PROTO: Mapping[TransactionOutcome, coordination_pb2.Outcome.ValueType] = {
+    TransactionOutcome.CONFIRM: coordination_pb2.OUTCOME_CONFIRM,
+    TransactionOutcome.CANCEL: coordination_pb2.OUTCOME_CANCEL,
+    TransactionOutcome.UNDECIDED: coordination_pb2.OUTCOME_UNDECIDED,
+}
+
+SELECT_DECISIONS = text("SELECT saga_id, decision, status FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(
+    *text_arrays("saga_ids")
+)
+# The ids of a transaction's sagas are its own id, and that id followed by "/", which sorts just before "0".
+SELECT_UNFINISHED = text(
+    """
+    SELECT id FROM unnest(:ids) AS requested (id)
+     WHERE EXISTS (SELECT FROM sagas WHERE saga_id >= id AND saga_id < id || '0' AND status <> 'ended')
+    """
+).bindparams(*text_arrays("ids"))
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+log = get_logger(__name__)
+
+
+class OutcomeService:
+    """The decision log as participants see it."""
+
+    def __init__(self, runtime: CoordinatorRuntime, source: TransactionSource | None) -> None:
+        self._runtime = runtime
+        self._context = runtime.context
+        self._source = source
+
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
+        """Return the outcome of each transaction in order, after trying to abort those that are undecided."""
+        outcomes: dict[str, TransactionOutcome | None] = {**await self.get_outcomes(transaction_ids)}
+        if undecided := [key for key, outcome in outcomes.items() if outcome is TransactionOutcome.UNDECIDED]:
+            outcomes |= await self._context.safeguards.decide(self, undecided)
+        return [outcomes[transaction_id] or TransactionOutcome.UNDECIDED for transaction_id in transaction_ids]
+
+    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
+        """Return the stored outcomes. An unknown transaction is cancelled, or None if it may have been purged."""
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(SELECT_DECISIONS, {"saga_ids": list(transaction_ids)})
+        stored = {saga_id: _to_outcome(decision, status) for saga_id, decision, status in rows}
+        return {
+            key: stored.get(key) or (None if self._may_be_purged(key) else TransactionOutcome.CANCEL)
+            for key in transaction_ids
+        }
+
+    async def cancel(self, transaction_id: str) -> None:
+        """Try to abort a saga. Its pivot may commit first."""
+        try:
+            async with self._context.unit() as unit:
+                is_aborted = await self._runtime.abort(Transaction(unit), transaction_id, HOLD_EXPIRED)
+        except DockyardError as error:
+            log.info("decision log: could not abort a saga", extra={"saga_id": transaction_id, "error": error.message})
+            return
+        if is_aborted:
+            log.warning("decision log: undecided saga aborted", extra={"saga_id": transaction_id})
+
+    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
+        """Return those of the transactions that have no unfinished saga, including those that were purged."""
+        async with self._context.database.read() as connection:
+            unfinished = set((await connection.execute(SELECT_UNFINISHED, {"ids": list(transaction_ids)})).column())
+        if self._source is not None:
+            unfinished.update(await self._source.filter_unfinished(transaction_ids))
+        return [transaction_id for transaction_id in transaction_ids if transaction_id not in unfinished]
+
+    def _may_be_purged(self, transaction_id: str) -> bool:
+        retention_ms = round(self._context.settings.transaction_history_retention_days * SECONDS_PER_DAY * 1000)
+        oldest_kept = min_id_at(transaction_id.rpartition("_")[0], self._context.clock.unix_ms() - retention_ms)
+        return is_sortable_id(transaction_id) and transaction_id < oldest_kept
+
+
+def _to_outcome(decision: str, status: str) -> TransactionOutcome:
+    if decision == Decision.COMMIT:
+        return TransactionOutcome.CONFIRM
+    is_cancelled = decision == Decision.ABORT or status == ENDED
+    return TransactionOutcome.CANCEL if is_cancelled else TransactionOutcome.UNDECIDED
+
+
+class OutcomeServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
+    """The gRPC API of the decision log."""
+
+    def __init__(self, outcomes: OutcomeService) -> None:
+        self._outcomes = outcomes
+
+    async def Resolve(
+        self, request: coordination_pb2.ResolveRequest, context: Context
+    ) -> coordination_pb2.ResolveResponse:
+        """Return the outcome of each transaction, aborting those that are undecided."""
+        outcomes = await self._outcomes.resolve(_limit(request.transaction_ids))
+        return coordination_pb2.ResolveResponse(outcomes=[OUTCOME_TO_PROTO[outcome] for outcome in outcomes])
+
+    async def ListEnded(
+        self, request: coordination_pb2.ListEndedRequest, context: Context
+    ) -> coordination_pb2.ListEndedResponse:
+        """Return those of the transactions that have ended."""
+        ended = await self._outcomes.list_ended(_limit(request.transaction_ids))
+        return coordination_pb2.ListEndedResponse(transaction_ids=ended)
+
+
+def _limit(transaction_ids: Sequence[str]) -> list[str]:
+    if len(transaction_ids) > TRANSACTIONS_MAX:
+        raise InvalidRequestError(
+            f"a request may have at most {TRANSACTIONS_MAX} transactions, not {len(transaction_ids)}"
+        )
+    return list(transaction_ids)

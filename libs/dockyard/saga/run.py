@@ -1,0 +1,133 @@
+"""What application code sees of a running saga: its input, the typed results of its steps, and its state."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Generic, TypeVar
+
+from dockyard.participant.barrier import ExecutionMode
+from dockyard.payloads import Codec
+
+InputT = TypeVar("InputT")
+ResultT = TypeVar("ResultT")
+
+
+def transaction_id_of(saga_id: str) -> str:
+    """Return the transaction id in a saga id, which has the form `<transaction id>[/suffix]`."""
+    return saga_id.partition("/")[0]
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """The reason why a saga compensates.
+
+    Attributes:
+        code: The code of the step's `RejectedError` or of the abort. If a step ran out of attempts, `unavailable` or
+            `in-doubt`.
+        message: A description for humans.
+    """
+
+    code: str
+    message: str
+
+
+class SagaStep(Generic[ResultT]):
+    """A declared step of a saga. Use it as a key to get the step's result: `run[step]`.
+
+    Attributes:
+        name: The step's name in the saga log, in traces and in the admin API.
+    """
+
+    def __init__(self, name: str, result_codec: Codec[ResultT]) -> None:
+        self.name = name
+        self.result_codec = result_codec
+
+    def name_in(self, mode: ExecutionMode) -> str:
+        """Return the name under which the step is logged in a saga, TCC or two-phase commit."""
+        return self.name
+
+
+class StepResults:
+    """The typed results of a saga's completed steps."""
+
+    def __init__(self, results: Mapping[str, Any], mode: ExecutionMode) -> None:
+        self._results = results
+        self._mode = mode
+
+    def __contains__(self, step: SagaStep[Any]) -> bool:
+        """Return whether a step's result is known.
+
+        While a saga compensates after a crash, a step may have run although its result is not known.
+        """
+        return step.name_in(self._mode) in self._results
+
+    def __getitem__(self, step: SagaStep[ResultT]) -> ResultT:
+        """Return a step's result. Raises `LookupError` if the step has not completed, or an operator skipped it."""
+        if step not in self:
+            raise LookupError(f"step {step.name} has no result: it runs later or in parallel, failed, or was skipped")
+        return step.result_codec.from_json(self._results[step.name_in(self._mode)])
+
+
+class SagaRun(StepResults, Generic[InputT]):
+    """One execution of a saga, as its steps see it. It has the same values after a crash.
+
+    `run[step]` is the typed result of an earlier step, and `step in run` tells whether there is one.
+
+    Attributes:
+        id: The transaction id, which the participants get as `tx.id`.
+        saga_id: The id that was passed to `Coordinator.start`: the transaction id and an optional suffix.
+    """
+
+    def __init__(
+        self,
+        input_codec: Codec[InputT],
+        mode: ExecutionMode,
+        saga_id: str,
+        stored_input: Any,
+        results: Mapping[str, Any],
+        failure: Failure | None = None,
+    ) -> None:
+        super().__init__(results, mode)
+        self.id = transaction_id_of(saga_id)
+        self.saga_id = saga_id
+        self._input_codec = input_codec
+        self._stored_input = stored_input
+        self._failure = failure
+
+    @cached_property
+    def input(self) -> InputT:
+        """The value with which the saga was started."""
+        return self._input_codec.from_json(self._stored_input)
+
+    @property
+    def failure(self) -> Failure:
+        """The reason for compensating, in compensations and in `on_failure` and `on_abort` functions.
+
+        Raises:
+            LookupError: In any other function.
+        """
+        if self._failure is None:
+            raise LookupError("run.failure is available only in compensations, on_failure and on_abort")
+        return self._failure
+
+    def failed_with(self, failure: Failure) -> "SagaRun[InputT]":
+        """Return a copy of the run with a failure."""
+        return SagaRun(self._input_codec, self._mode, self.saga_id, self._stored_input, self._results, failure)
+
+
+class SagaStatus(StepResults):
+    """The state of a saga at one moment. `status[step]` is the typed result of a completed step.
+
+    Attributes:
+        state: `running`, `compensating` or `parked` (waiting for an operator) while the saga is unfinished. Then
+            `completed`, `compensated` or `forced` (closed by an operator).
+        failure: The reason why the saga compensates or has compensated, or None.
+    """
+
+    def __init__(self, state: str, failure: Failure | None, results: Mapping[str, Any], mode: ExecutionMode) -> None:
+        super().__init__(results, mode)
+        self.state = state
+        self.failure = failure
+
+    def __repr__(self) -> str:
+        return f"SagaStatus({self.state!r}, failure={self.failure})"

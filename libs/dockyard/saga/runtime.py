@@ -1,0 +1,224 @@
+"""The running coordinator: the executor with its participants, and starting, aborting and waiting for sagas."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import msgspec
+from opentelemetry.context import get_current
+from sqlalchemy import text
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.core.watcher import Watcher
+from dockyard.db.backlog_monitor import BacklogMonitor
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.purge import PurgeTask
+from dockyard.errors import NotFoundError, UnavailableError
+from dockyard.saga import decisions
+from dockyard.saga.calls import EXTERNAL, LOCAL, Decision
+from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
+from dockyard.saga.log import ENDED, PARKED, SagaInstance, StoredSaga
+from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
+from dockyard.saga.remote_participant import create_remote_participant
+from dockyard.saga.retention import saga_purge
+from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
+from dockyard.saga.state_machine import SagaState, fold
+from dockyard.saga.timeline import describe_state
+from dockyard.transaction import Transaction
+
+# The lag is the longest time since an unfinished saga changed its status.
+SAGA_BACKLOG = text(
+    """
+    SELECT 'sagas', coalesce(extract(epoch FROM now() - min(updated_at)), 0)::float8, count(*),
+           (SELECT count(*) FROM sagas WHERE status = 'parked')
+      FROM sagas WHERE status IN ('running', 'compensating')
+    """
+)
+# A few slow sagas are normal. This lag is the age of the oldest one after 50 of them, so it shows a general stall.
+STALLED_SAGA_BACKLOG = text(
+    """
+    SELECT 'stalled sagas', coalesce(max(extract(epoch FROM now() - started_at)), 0)::float8, count(*), 0
+      FROM (SELECT started_at FROM sagas WHERE status IN ('running', 'compensating')
+             ORDER BY started_at OFFSET 50) AS waiting
+    """
+)
+# Short, because a service may apply backpressure when sagas stall.
+STALL_POLL_INTERVAL_SECONDS = 1.0
+SELECT_CHANGES = text(
+    """
+    SELECT saga_id, status, abort_code, abort_message FROM sagas
+     WHERE saga_id = ANY(:saga_ids) AND (status IN ('parked', 'ended') OR abort_code <> '')
+    """
+).bindparams(*text_arrays("saga_ids"))
+SELECT_EXISTS = text("SELECT true FROM sagas WHERE saga_id = :saga_id")
+
+
+@dataclass(frozen=True, slots=True)
+class _Change:
+    """News about a saga: it has ended or is parked, or it was aborted. Only its own replica knows its `status`."""
+
+    has_stopped: bool
+    abort: Failure | None = None
+    status: SagaStatus | None = None
+
+
+class CoordinatorRuntime:
+    """The components that run a service's sagas during one run of the service."""
+
+    def __init__(self, context: ServiceContext, sagas: Mapping[tuple[str, int], CompiledSaga]) -> None:
+        self.context = context
+        self.sagas = sagas
+        self.log = PostgresSagaLog(context.database)
+        settings = context.settings
+        self.participants = {
+            name: create_remote_participant(
+                context.grpc_client(name), context.name, context.clock, settings.participant_batches_in_flight_max
+            )
+            for name in participants_of(*sagas.values())
+        }
+        local_steps = LocalStepRunner(context)
+        self._watcher = Watcher(
+            context,
+            "sagas",
+            self._load_changes,
+            tracked=lambda: self.executor.cancellable_saga_ids,
+            on_remote_change=self._on_remote_change,
+        )
+        self.executor: SagaExecutor = SagaExecutor(
+            {f"{name} {version}": saga.plan for (name, version), saga in sagas.items()},
+            {LOCAL: local_steps, EXTERNAL: ExternalStepRunner(), **self.participants},
+            self.log,
+            context.membership,
+            context.clock,
+            in_flight_max=settings.sagas_in_flight_max,
+            on_stop=self._on_stop,
+            is_awaited=self._watcher.is_awaited,
+            committer=local_steps,
+        )
+        self._add_tasks()
+
+    def _add_tasks(self) -> None:
+        context = self.context
+        database, clock, settings = context.database, context.clock, context.settings
+        purge = saga_purge(database, settings.transaction_history_retention_days, clock)
+        context.add_task(self.executor.run)
+        context.add_task(BacklogMonitor(database, [SAGA_BACKLOG], clock).run)
+        context.add_task(BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS).run)
+        context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
+        context.on_drain(self.executor.drain)
+        for participant in self.participants.values():
+            context.on_drain(participant.drain)
+
+    def start(self, tx: Transaction, saga: CompiledSaga, saga_id: str, saga_input: Any) -> None:
+        """Store a new saga when `tx` is flushed, and run it on this replica after the commit."""
+        instance = SagaInstance(
+            saga_id,
+            saga.plan.name,
+            saga.plan.version,
+            saga.declaration.input_codec.to_json(saga_input),
+            tx.traceparent,
+            tx.now,
+            get_current(),
+            self.context.membership.token,
+            saga.declaration.sensitive,
+        )
+        tx.unit.defer(self._insert, instance)
+
+    async def _insert(self, unit: UnitOfWork, instances: list[SagaInstance]) -> None:
+        unit.after_commit(partial(self._run_new, await insert_sagas(unit.connection, instances)))
+
+    def _run_new(self, instances: Sequence[SagaInstance]) -> None:
+        for instance in instances:
+            self._watcher.mark_local(instance.saga_id)
+        self.executor.start(instances)
+
+    async def abort(self, tx: Transaction, saga_id: str, failure: Failure) -> bool:
+        """Decide in `tx` to compensate a saga, and return whether the saga can no longer complete."""
+        row = await decisions.lock(tx.connection, saga_id)
+        saga = self.get_definition(row.saga, row.version)
+        if row.decision == Decision.COMMIT or not saga.is_abortable:
+            return False
+        if row.decision == Decision.OPEN and row.status != ENDED:
+            await decisions.record_abort(tx.connection, saga_id, failure)
+            if saga.declaration.on_abort is not None:
+                run = saga.new_run(saga_id, msgspec.json.decode(row.input), {}).failed_with(failure)
+                await saga.declaration.on_abort(Transaction(tx.unit, transaction_id_of(saga_id)), run)
+            tx.after_commit(partial(self._announce_abort, saga_id, failure))
+        return True
+
+    def _announce_abort(self, saga_id: str, failure: Failure) -> None:
+        """Make the saga compensate now. If this hint is lost, the saga compensates when its pivot is rejected."""
+        if saga_id in self.executor.saga_ids:
+            self.executor.request_cancel(saga_id, failure.message, failure.code)
+        else:
+            self._watcher.notify(saga_id)
+
+    def announce_close(self, saga_id: str) -> None:
+        """Wake the requests that wait for a saga that an operator has closed."""
+        self._watcher.publish(saga_id, _Change(has_stopped=True))
+
+    async def wait(self, saga_id: str, timeout_seconds: float) -> SagaStatus:
+        """Return a saga's status as soon as it has ended or is parked, and at the latest after the timeout."""
+        with self._watcher.subscribe(saga_id) as subscription:
+            if saga_id not in self.executor.saga_ids:
+                status = await self._load_status(saga_id)
+                if status.state not in {"running", "compensating"}:
+                    return status
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_seconds):
+                    change = await subscription.wait_until(lambda change: change.has_stopped)
+                if change.status is not None:
+                    return change.status
+        return await self._load_status(saga_id)
+
+    def get_definition(self, name: str, version: int) -> CompiledSaga:
+        """Return a saga's definition. Raises `UnavailableError` if only other replicas have it."""
+        if (name, version) not in self.sagas:
+            raise UnavailableError(f"this replica does not have version {version} of {name}", code="history-unreadable")
+        return self.sagas[name, version]
+
+    async def load(self, saga_id: str) -> StoredSaga | None:
+        """Load a saga with its log. Raises `UnavailableError` if this replica cannot decode the log."""
+        stored = (await self.log.load([saga_id])).get(saga_id)
+        if stored is None:
+            async with self.context.database.read() as connection:
+                if await connection.scalar(SELECT_EXISTS, {"saga_id": saga_id}):
+                    raise UnavailableError(f"this replica cannot read the log of {saga_id}", code="history-unreadable")
+        return stored
+
+    async def _load_status(self, saga_id: str) -> SagaStatus:
+        stored = await self.load(saga_id)
+        if stored is None:
+            raise NotFoundError(f"saga {saga_id} not found")
+        return self._to_status(stored.instance, fold(record.entry for record in stored.records))
+
+    def _to_status(self, instance: SagaInstance, state: SagaState) -> SagaStatus:
+        failure = Failure(state.undo.code, state.undo.message) if state.undo else None
+        mode = self.get_definition(instance.saga, instance.version).mode
+        return SagaStatus(describe_state(state), failure, state.results, mode)
+
+    def _on_stop(self, instance: SagaInstance, state: SagaState) -> None:
+        self._watcher.publish(instance.saga_id, _Change(has_stopped=True, status=self._to_status(instance, state)))
+
+    async def _load_changes(self, saga_ids: Sequence[str]) -> Mapping[str, _Change]:
+        async with self.context.database.read() as connection:
+            rows = await connection.execute(SELECT_CHANGES, {"saga_ids": list(saga_ids)})
+        return {
+            saga_id: _Change(status in {PARKED, ENDED}, Failure(code, message) if code else None)
+            for saga_id, status, code, message in rows
+        }
+
+    def _on_remote_change(self, saga_id: str, change: _Change) -> None:
+        if change.abort is not None:
+            self.executor.request_cancel(saga_id, change.abort.message, change.abort.code)
+
+
+def participants_of(*sagas: CompiledSaga) -> list[str]:
+    """Return the names of the services that the sagas call, in the order of their first step."""
+    return list(dict.fromkeys(call.action.participant for saga in sagas for call in saga.remote_calls))

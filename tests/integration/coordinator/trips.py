@@ -1,0 +1,256 @@
+"""A small coordinator whose steps a test can fail or pause, and a scripted participant for it."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from datetime import date
+from typing import Any, Self
+
+import httpx
+from sqlalchemy import text
+
+from dockyard import RetryPolicy, Saga, SagaRun, Service, ServiceSettings, Transaction
+from dockyard.participant.action import Action
+from dockyard.participant.audit_trail import ActiveEffect, AuditTrail, HoldInterval, TrailEvent
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
+from dockyard.runtime import SystemClock
+from dockyard.saga import SagaStatus, TransactionSource
+from dockyard.v1 import participant_pb2
+from tests.integration.edge.servers import serve_grpc
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+EFFECTS_DDL = "CREATE TABLE effects (number serial, trip_id text, effect text)"
+INSERT_EFFECT = text("INSERT INTO effects (trip_id, effect) VALUES (:trip_id, :effect)")
+SELECT_EFFECTS = text("SELECT effect FROM effects WHERE trip_id = :trip_id ORDER BY number")
+TWO_ATTEMPTS = RetryPolicy(attempts_max=2, first_delay_seconds=0, delay_seconds_max=0.01)
+
+
+@dataclass(frozen=True)
+class TripRequest:
+    nights: int = 2
+    passport: str = "P-123"
+
+
+@dataclass(frozen=True)
+class RoomRequest:
+    nights: int
+
+
+@dataclass(frozen=True)
+class Reservation:
+    price: int
+    arrival: date
+
+
+@dataclass(frozen=True)
+class Points:
+    amount: int
+
+
+RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation, resource="room")
+SEND_VOUCHER = Action("hotels", "send-voucher", request=RoomRequest)
+ARRIVAL = date(2030, 5, 17)
+
+
+@dataclass
+class Script:
+    """What happens at named points: each raises its error, and waits while it is paused."""
+
+    errors: dict[str, Exception] = field(default_factory=dict)
+    reached: list[str] = field(default_factory=list)
+    _paused: dict[str, asyncio.Event] = field(default_factory=dict)
+
+    def pause(self, point: str) -> asyncio.Event:
+        """Block the point until the returned event is set."""
+        return self._paused.setdefault(point, asyncio.Event())
+
+    async def reach(self, point: str) -> None:
+        self.reached.append(point)
+        if point in self._paused:
+            await self._paused[point].wait()
+        if point in self.errors:
+            raise self.errors[point]
+
+    async def until_reached(self, point: str, times: int = 1) -> None:
+        async def is_reached() -> bool:
+            return self.reached.count(point) >= times
+
+        await until(is_reached)
+
+    def release_all(self) -> None:
+        for event in self._paused.values():
+            event.set()
+
+
+class FakeParticipant(Script):
+    """The hotels service. Its points are named like `do reserve-room`, and its effects make up its audit trail."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.address = ""
+        self.commands: list[participant_pb2.Command] = []
+        # By transaction and step: whether the effect is final.
+        self.effects: defaultdict[str, dict[str, bool]] = defaultdict(dict)
+
+    async def execute(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
+        operation = participant_pb2.Operation.Name(command.operation).removeprefix("OPERATION_").lower()
+        self.commands.append(command)
+        await self.reach(f"{operation} {command.step}")
+        effects = self.effects[command.transaction_id]
+        if operation == "undo":
+            effects.pop(command.step, None)
+        else:
+            effects[command.step] = operation == "confirm" or not command.mode
+        if (operation, command.action) != ("do", RESERVE_ROOM.name):
+            return b""
+        nights = RESERVE_ROOM.request_codec.decode(command.request).nights
+        return RESERVE_ROOM.result_codec.encode(Reservation(100 * nights, ARRIVAL))
+
+    async def read_trail(self, transaction_id: str) -> AuditTrail:
+        await self.reach("trail")
+        now, effects = SystemClock().now(), self.effects[transaction_id]
+        return AuditTrail(
+            [TrailEvent(now, f"{step} applied", step) for step in effects],
+            [HoldInterval("room", now, None) for is_final in effects.values() if not is_final],
+            [ActiveEffect(f"{step} applied", step, is_final) for step, is_final in effects.items()],
+        )
+
+
+@asynccontextmanager
+async def serve_participant() -> AsyncIterator[FakeParticipant]:
+    participant = FakeParticipant()
+    servicer = ParticipantServicer(participant.execute, participant.read_trail, SystemClock())
+    async with serve_grpc(PARTICIPANT_SERVICE, servicer.add_to) as (participant.address, _):
+        try:
+            yield participant
+        finally:
+            participant.release_all()
+
+
+class Trips(Script):
+    """One replica of the coordinator. Each local function writes an effect, then reaches the point of that name."""
+
+    def __init__(self, transactions: TransactionSource | None = None) -> None:
+        super().__init__()
+        self.service = Service("trips")
+        self.booking = self._declare_booking()
+        self.tcc, self.two_phase = self.booking.as_tcc(), self.booking.as_two_phase()
+        self.cancellation = self._declare_cancellation()
+        self.prepaid = self._declare_prepaid()
+        self.sagas = self.service.coordinator(
+            self.booking, self.tcc, self.two_phase, self.cancellation, self.prepaid, transactions=transactions
+        )
+        self.admin = httpx.AsyncClient(transport=httpx.ASGITransport(self.service.admin_app), base_url="http://admin")
+
+    def _new_saga(self, name: str) -> Saga[TripRequest]:
+        saga = Saga(name, input=TripRequest, sensitive=["passport"], retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
+
+        @saga.on_failure
+        async def fail(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+            await self._write(tx, "fail", run.failure.code)
+
+        @saga.on_abort
+        async def abort(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+            await self._write(tx, "abort", run.failure.code)
+
+        return saga
+
+    def _declare_booking(self) -> Saga[TripRequest]:
+        booking = self._new_saga("book-trip")
+
+        @booking.local(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        async def award(tx: Transaction, run: SagaRun[TripRequest]) -> Points:
+            await self._write(tx, "award")
+            return Points(10 * run.input.nights)
+
+        @award.compensate
+        async def revoke(tx: Transaction, run: SagaRun[TripRequest], points: Points) -> None:
+            await self._write(tx, "revoke", points.amount)
+
+        self.room = room = booking.step(RESERVE_ROOM, _room_request, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+
+        @booking.pivot
+        async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+            await self._write(tx, "confirm", run[room].price, run[room].arrival.year, run[award].amount)
+
+        booking.step(SEND_VOUCHER, _room_request, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        return booking
+
+    def _declare_cancellation(self) -> Saga[TripRequest]:
+        cancellation = self._new_saga("cancel-trip")
+        cancellation.undo(RESERVE_ROOM, pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        cancellation.undo(SEND_VOUCHER, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+
+        @cancellation.local(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        async def mark_cancelled(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+            await self._write(tx, "mark-cancelled")
+
+        return cancellation
+
+    def _declare_prepaid(self) -> Saga[TripRequest]:
+        """Declare a saga whose pivot is in another system."""
+        prepaid = self._new_saga("prepaid-trip")
+        prepaid.step(RESERVE_ROOM, _room_request, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+
+        @prepaid.external(pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        async def pay(run: SagaRun[TripRequest]) -> None:
+            await self.reach("pay")
+
+        return prepaid
+
+    async def _write(self, tx: Transaction, point: str, *details: object) -> None:
+        await tx.connection.execute(INSERT_EFFECT, {"trip_id": tx.id, "effect": " ".join(map(str, (point, *details)))})
+        await self.reach(point)
+
+    @asynccontextmanager
+    async def running(self, settings: ServiceSettings, **options: Any) -> AsyncIterator[Self]:
+        async with self.service.running(settings, **options) as context, self.admin:
+
+            async def has_joined() -> bool:
+                return bool(context.membership.token) or options.get("background_tasks") is False
+
+            await until(has_joined)
+            try:
+                yield self
+            finally:
+                self.release_all()
+
+    async def start(self, saga: Saga[TripRequest] | None = None, saga_id: str = "", nights: int = 2) -> str:
+        async with self.service.transaction() as tx:
+            saga_id = saga_id or tx.new_id("trip")
+            self.sagas.start(tx, saga or self.booking, saga_id, TripRequest(nights))
+        return saga_id
+
+    async def wait(self, saga_id: str) -> SagaStatus:
+        return await self.sagas.wait(saga_id, WAIT_TIMEOUT_SECONDS)
+
+    async def run(self, state: str, saga: Saga[TripRequest] | None = None, saga_id: str = "") -> str:
+        """Start a saga, check the state in which it stops, and return its id."""
+        saga_id = await self.start(saga, saga_id)
+        assert (await self.wait(saga_id)).state == state
+        return saga_id
+
+    async def abort(self, saga_id: str) -> bool:
+        async with self.service.transaction() as tx:
+            return await self.sagas.abort(tx, saga_id, "changed-mind", "the traveller cancelled")
+
+    async def effects(self, trip_id: str) -> list[str]:
+        async with self.service.context.database.read() as connection:
+            return list((await connection.execute(SELECT_EFFECTS, {"trip_id": trip_id})).column())
+
+    async def query(self, sql: str) -> list[Any]:
+        """Run SQL in its own transaction, and return the first column."""
+        async with self.service.session() as session:
+            result = await session.execute(text(sql))
+            return list(result.scalars()) if getattr(result, "returns_rows", True) else []
+
+    async def until_lock_is_awaited(self) -> None:
+        waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+        await until(lambda: self.query(waiting))
+
+
+def _room_request(run: SagaRun[TripRequest]) -> RoomRequest:
+    return RoomRequest(run.input.nights)
