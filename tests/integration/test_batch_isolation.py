@@ -7,14 +7,12 @@ from typing import Any
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.runtime.batching import Batcher
-from inventory.handlers import DEDUCT_STOCK
 from order.domain import TCC, OrderLine, PlaceOrder
 from order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
 from payment.commands import BeginCharge, SettleCharge, build_charge_command
 from payment.domain import ChargeApproval
 from shipping.handlers import BOOK_SHIPMENT
 from tests.conftest import DatabaseFactory
-from tests.integration.inventory import harness as inventory_harness
 from tests.integration.order import harness as order_harness
 from tests.integration.payment import harness as payment_harness
 from tests.integration.shipping import harness
@@ -59,22 +57,6 @@ async def assert_poison_is_isolated(
 
 def claim_request(step: str, name: str) -> BarrierClaimRequest:
     return BarrierClaimRequest(BarrierKey(name, step, Operation.DO), b"")
-
-
-async def test_poison_item_does_not_fail_an_inventory_batch(make_database: DatabaseFactory) -> None:
-    async with inventory_harness.open_inventory(
-        await make_database("inventory", inventory_harness.MIGRATIONS)
-    ) as running:
-        await running.execute(inventory_harness.create_products("k", bolt=1000))
-        await assert_poison_is_isolated(
-            running.dispatcher.execute,
-            lambda name: inventory_harness.deduct(name, bolt=1),
-            lambda name, error: PoisonItem(error, claim_request=claim_request(DEDUCT_STOCK, name)),
-        )
-        assert await running.stock("bolt") == (
-            1000 - GOOD_ITEMS_PER_BATCH * len(list(errors())),
-            GOOD_ITEMS_PER_BATCH * len(list(errors())),
-        )
 
 
 async def test_poison_item_does_not_fail_a_shipping_batch(make_database: DatabaseFactory) -> None:

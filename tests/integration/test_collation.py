@@ -14,7 +14,8 @@ from dockyard.eventsourcing.projector import Projector
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.runtime.clock import SystemClock
 from dockyard.saga.postgres_log import PostgresSagaLog
-from inventory.adapters.queries import PostgresInventoryQueries
+from inventory.main import service as inventory
+from inventory.products import list_products
 from order.adapters import order_projection
 from order.adapters.admin_queries import PostgresAdminQueries
 from order.adapters.queries import PostgresOrderQueries
@@ -22,6 +23,7 @@ from order.saga import INPUT_TYPES, SAGAS
 from shipping.adapters.queries import PostgresShippingQueries
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
+from tests.running_service import run_service
 from tests.shop_system import migrations_of
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -47,14 +49,18 @@ ROWS = {
 PageFetcher = Callable[[str], Awaitable[tuple[list[str], str]]]
 
 
-@asynccontextmanager
-async def seeded_database(make_database: DatabaseFactory, service: str) -> AsyncIterator[Database]:
+async def seed_database(make_database: DatabaseFactory, service: str) -> str:
     url = await make_database(service, migrations_of(service))
     connection = await asyncpg.connect(url)
     for statement in ROWS[service]:
         await connection.executemany(statement, [(item,) for item in IDS])
     await connection.close()
-    database = Database.open(url, 2, "test")
+    return url
+
+
+@asynccontextmanager
+async def seeded_database(make_database: DatabaseFactory, service: str) -> AsyncIterator[Database]:
+    database = Database.open(await seed_database(make_database, service), 2, "test")
     yield database
     await database.close()
 
@@ -100,11 +106,10 @@ async def test_orders_are_paged_newest_first(make_database: DatabaseFactory) -> 
 
 
 async def test_products_are_paged_by_sku(make_database: DatabaseFactory) -> None:
-    async with seeded_database(make_database, "inventory") as database:
-        queries = PostgresInventoryQueries(database, PreparedTransactionStore(database, "inventory"))
+    async with run_service(inventory, await seed_database(make_database, "inventory")):
 
         async def products(after: str) -> tuple[list[str], str]:
-            result, next_token = await queries.list_products(after, PAGE_SIZE)
+            result, next_token = await list_products(after, PAGE_SIZE)
             return [item.sku for item in result], next_token
 
         assert await fetch_all_pages(products) == sorted(IDS)

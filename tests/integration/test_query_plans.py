@@ -7,7 +7,9 @@ import asyncpg
 import pytest
 
 from tests.conftest import DatabaseFactory
+from tests.integration.inventory.harness import confirm, deduct, serve_inventory
 from tests.integration.participant.participant_adapters import PARTICIPANT_ADAPTERS
+from tests.participant_commands import RESERVE
 from tests.waiting import until
 
 # Each pooled connection prepares each statement once. With this many orders, some reuse only cached plans.
@@ -47,6 +49,18 @@ async def test_a_step_does_no_full_scan_even_if_planned_on_small_tables(
             for number in range(ORDERS):
                 await participant.do(transaction_id=f"ord_{number}")
         assert await find_full_scans(urls[-1]) == []
+
+
+@pytest.mark.parametrize("initial_rows", [0, SMALL_TABLE_ROWS])
+async def test_a_deduction_does_no_full_scan(make_database: DatabaseFactory, initial_rows: int) -> None:
+    async with serve_inventory(make_database) as inventory:
+        await inventory.create_products("k", bolt=100)
+        await inventory.execute(*(deduct(f"before_{number}", bolt=1) for number in range(initial_rows)))
+        await analyze(inventory.running.url)
+        for number in range(ORDERS):
+            assert await inventory.execute(deduct(f"ord_{number}", RESERVE, bolt=1)) == ["ok"]
+            assert await inventory.execute(confirm(f"ord_{number}")) == ["ok"]
+    assert await find_full_scans(inventory.running.url) == []
 
 
 async def analyze(url: str) -> None:

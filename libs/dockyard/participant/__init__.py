@@ -33,8 +33,9 @@ The framework guarantees the following:
 
 Group commit can run a handler again after rolling back its writes, so a handler must have no effect outside its
 transaction. Lock the rows that you change, as above, because other replicas run handlers too. For a hot action, load a
-batch's rows with one query (`ActionHandler.prefetch`). In two-phase commit each step has its own prepared transaction,
-so two steps of one transaction must not lock the same row.
+batch's rows with one query (`ActionHandler.prefetch`), or handle the whole batch with set-based SQL
+(`Service.batch_action`). In two-phase commit each step has its own prepared transaction, so two steps of one
+transaction must not lock the same row.
 
 `Service.command` gives the service's own endpoints the same idempotency and group commit, keyed by the client's
 `Idempotency-Key`. See `CommandHandler`.

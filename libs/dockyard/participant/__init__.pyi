@@ -2,6 +2,10 @@ from .action import Action as Action
 from .action_handler import ActionHandler as ActionHandler
 from .audit_trail import ActionLabels as ActionLabels
 from .barrier import ExecutionMode as ExecutionMode
+from .batch_action import ActionBatch as ActionBatch
+from .batch_action import BatchActionHandler as BatchActionHandler
+from .batch_action import BatchItem as BatchItem
 from .command_handler import CommandHandler as CommandHandler
 from .handler_calls import Prefetch as Prefetch
 from .idempotent_calls import CallResult as CallResult
+from .transactional_action import Phase as Phase

@@ -43,6 +43,7 @@ from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
 from dockyard.participant.action_handler import ActionHandler, RequestHandler
 from dockyard.participant.audit_trail import ActionLabels
+from dockyard.participant.batch_action import BatchActionHandler, BatchFunction
 from dockyard.participant.command_handler import CommandHandler, CommandSettings
 from dockyard.participant.endpoints import create_servicer, trail_router
 from dockyard.participant.registered_action import RegisteredAction
@@ -235,6 +236,21 @@ class Service(Generic[S]):
             ValueError: If the action belongs to another service, or is already implemented.
         """
         return lambda handler: self.add_action(ActionHandler(lambda: self.context, action, handler, labels))
+
+    def batch_action(
+        self, action: Action[RequestT, ResultT], *, labels: ActionLabels | None = None
+    ) -> Callable[[BatchFunction[RequestT, ResultT]], BatchActionHandler[RequestT, ResultT]]:
+        """Implement a hot action with `async def handler(batch)`, which applies a whole `ActionBatch`.
+
+        With set-based SQL this needs much less CPU than `action`, but more code. The one handler implements
+        every `Phase`. It returns one outcome for each item, in order: the result for `ACT` and `TRY`, None for the
+        other phases, or a `DockyardError` such as `RejectedError`. Nothing is rolled back for an item that gets an
+        error, so decide in memory first, and write only what has succeeded.
+
+        If the handler raises, nothing is committed, and the commands run again in smaller batches. The arguments are
+        those of `action`.
+        """
+        return lambda handler: self.add_action(BatchActionHandler(lambda: self.context, action, handler, labels))
 
     def add_action(self, registered: ActionT) -> ActionT:
         """Register an implementation of an action. `action` and its variants call this."""

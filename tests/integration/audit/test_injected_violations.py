@@ -116,7 +116,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     ),
     "confirmed, stock still held": (
         "inventory",
-        "UPDATE deductions SET status = 'held', lease_until = now()",
+        "UPDATE deductions SET status = 'held'",
         "G3 hold-not-released ord_1",
     ),
     "confirmed, shipping slot still held": (

@@ -1,27 +1,21 @@
-"""Harness and command builders for testing the inventory service's handlers on a real database."""
+"""A harness that serves the inventory service in the test's event loop."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any, TypeAlias
 
-from dockyard.participant.barrier import BarrierKey, ExecutionMode, Operation
-from dockyard.participant.commands import ParticipantCommand
-from dockyard.participant.service_assembly import ParticipantResources
-from inventory.config import InventorySettings
-from inventory.domain import DeductionLine, new_product
-from inventory.handlers import (
-    CreateProducts,
-    InventoryAction,
-    InventoryCommandResult,
-    build_command,
-    build_completion_command,
-    build_deduct_command,
-)
-from inventory.main import MIGRATIONS, InventoryComponents
-from shop.events.v1 import events_pb2
-from shop.money import Money
-from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
+import grpc
 
-__all__ = ["MIGRATIONS", "InventoryHarness", "open_inventory"]
+from dockyard.v1 import participant_pb2
+from inventory.main import service
+from shop.actions import DEDUCT_STOCK
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.kernel.v1 import kernel_pb2
+from tests.conftest import DatabaseFactory
+from tests.participant_commands import CONFIRM, DO, IMMEDIATE, RESERVE, UNDO, make_command, send_batch, summarise
+from tests.running_service import RunningService, run_service
+
+Mode: TypeAlias = participant_pb2.ExecutionMode.ValueType
 
 # Selects the products whose reserved or sold count differs from the sum of their deductions.
 SELECT_STOCK_MISMATCHES = """
@@ -34,76 +28,63 @@ SELECT_STOCK_MISMATCHES = """
 """
 
 
-class InventoryHarness(BatchParticipantHarness[ParticipantCommand[InventoryAction], InventoryCommandResult]):
-    def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
-        inventory = InventoryComponents(resources)
-        super().__init__(resources, inventory.dispatcher, inventory.queries, inventory.checkout_handler)
-        self.handler = inventory.handlers
-        self.queries = inventory.queries
-        self.application = inventory.application
+class InventoryHarness:
+    """Clients for the inventory service's APIs and its database."""
 
-    async def stock(self, sku: str) -> tuple[int, int]:
-        """Return a product's (on hand, sold) counts, and assert that none of its stock is reserved."""
-        on_hand, reserved, sold = await self.stock_levels(sku)
-        assert not reserved
-        return on_hand, sold
+    def __init__(self, running: RunningService, channel: grpc.aio.Channel) -> None:
+        self.running = running
+        self.http = running.http
+        self.rows = running.rows
+        self.channel = channel
+        self.stub = inventory_pb2_grpc.InventoryServiceStub(channel)
 
-    async def stock_levels(self, sku: str) -> tuple[int, int, int]:
+    async def create_products(self, key: str, price: int = 4900, **stock: int) -> None:
+        products = [
+            {"sku": sku, "name": sku.title(), "price": {"minor_units": price, "currency": "EUR"}, "on_hand": count}
+            for sku, count in stock.items()
+        ]
+        response = await self.http.post("/v1/products", json={"products": products}, headers={"Idempotency-Key": key})
+        assert response.status_code == 201, response.text
+
+    async def execute(self, *commands: participant_pb2.Command) -> list[str]:
+        """Send commands in one batch, as a coordinator does, and return "ok" or the error code of each."""
+        return [summarise(result) for result in await send_batch(self.channel, *commands)]
+
+    async def stock(self, sku: str) -> tuple[int, ...]:
         """Return a product's (on hand, reserved, sold) counts, after checking them against the deductions."""
         assert await self.rows(SELECT_STOCK_MISMATCHES) == [], "the stock counts do not match the deductions"
-        ((on_hand, reserved, sold),) = await self.rows(
-            "SELECT on_hand, reserved, sold FROM products WHERE sku = $1", sku
-        )
-        return on_hand, reserved, sold
-
-    async def status(self, transaction_id: str) -> str:
-        rows = await self.rows("SELECT status FROM deductions WHERE transaction_id = $1", transaction_id)
-        return str(rows[0][0]) if rows else "none"
-
-    async def published_listings(self) -> list[tuple[str, int, int]]:
-        """Return (SKU, price, revision) for each `ProductListed` event in the outbox."""
-        rows = await self.rows("SELECT data FROM outbox WHERE topic = 'catalogue' ORDER BY sequence")
-        events = [events_pb2.ProductListed.FromString(data) for (data,) in rows]
-        return [(event.sku, event.price.minor_units, event.revision) for event in events]
+        (counts,) = await self.rows("SELECT on_hand, reserved, sold FROM products WHERE sku = $1", sku)
+        return counts
 
 
 @asynccontextmanager
-async def open_inventory(url: str) -> AsyncIterator[InventoryHarness]:
-    """Yield a test harness for the inventory service's handlers, with ten lamps and one rope in stock."""
-    async with open_resources("inventory", settings_for(InventorySettings, url)) as resources:
-        inventory = InventoryHarness(resources)
-        await inventory.execute(create_products("first", lamp=10, rope=1))
+async def serve_inventory(make_database: DatabaseFactory, **settings: Any) -> AsyncIterator[InventoryHarness]:
+    """Run the service on a new database, with ten lamps and one rope. With `redis_url` it consumes events."""
+    url = await make_database("inventory", service.migrations)
+    async with (
+        run_service(service, url, background_tasks="redis_url" in settings, **settings) as running,
+        running.grpc() as channel,
+    ):
+        inventory = InventoryHarness(running, channel)
+        await inventory.create_products("catalogue", lamp=10, rope=1)
         yield inventory
 
 
-def create_products(key: str, price: int = 100, **stock: int) -> ParticipantCommand[InventoryAction]:
-    products = tuple(new_product(sku, sku, Money(price, "EUR"), count) for sku, count in stock.items())
-    return build_command(BarrierKey(f"key:{key}", "create-products", Operation.DO), products, CreateProducts(products))
+def deduct(transaction_id: str, mode: Mode = IMMEDIATE, **quantities: int) -> participant_pb2.Command:
+    lines = [kernel_pb2.Line(sku=sku, quantity=quantity) for sku, quantity in quantities.items()]
+    return _command(transaction_id, DO, mode, lines)
 
 
-def deduct(transaction_id: str, **lines: int) -> ParticipantCommand[InventoryAction]:
-    return build_deduct_command(transaction_id, build_lines(**lines))
+def confirm(transaction_id: str, mode: Mode = RESERVE) -> participant_pb2.Command:
+    return _command(transaction_id, CONFIRM, mode, [])
 
 
-def hold(transaction_id: str, lease_ms: int = LEASE_MS, **lines: int) -> ParticipantCommand[InventoryAction]:
-    return build_deduct_command(transaction_id, build_lines(**lines), ExecutionMode.RESERVE, lease_ms)
+def undo(transaction_id: str, mode: Mode = IMMEDIATE) -> participant_pb2.Command:
+    return _command(transaction_id, UNDO, mode, [])
 
 
-def prepare(transaction_id: str, **lines: int) -> ParticipantCommand[InventoryAction]:
-    return build_deduct_command(transaction_id, build_lines(**lines), ExecutionMode.PREPARE)
-
-
-def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> ParticipantCommand[InventoryAction]:
-    return build_completion_command(transaction_id, Operation.CONFIRM, mode)
-
-
-def restock(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> ParticipantCommand[InventoryAction]:
-    return build_completion_command(transaction_id, Operation.UNDO, mode)
-
-
-def build_lines(**lines: int) -> tuple[DeductionLine, ...]:
-    return tuple(DeductionLine(sku, count) for sku, count in lines.items())
-
-
-def result_with(**lines: int) -> InventoryCommandResult:
-    return InventoryCommandResult(lines=build_lines(**lines))
+def _command(
+    transaction_id: str, operation: participant_pb2.Operation.ValueType, mode: Mode, lines: list[kernel_pb2.Line]
+) -> participant_pb2.Command:
+    request = inventory_pb2.DeductStock(lines=lines)
+    return make_command(DEDUCT_STOCK, request, transaction_id, operation, mode=mode, wait_for_locks=True)

@@ -1,13 +1,12 @@
 """Tests that the inventory service's REST and gRPC APIs return the same results and errors."""
 
 import asyncio
-from collections.abc import AsyncIterator
 from typing import Any
 
 import httpx
 import pytest
-import pytest_asyncio
 
+from dockyard.db import find_schema_differences
 from dockyard.errors import (
     DockyardError,
     IdempotencyKeyReusedError,
@@ -16,32 +15,19 @@ from dockyard.errors import (
     RejectedError,
 )
 from dockyard.grpc.client import call_unary
-from dockyard.v1 import participant_pb2
-from shop.actions import DEDUCT_STOCK
+from inventory.main import service
+from inventory.models import Base
+from shop.events.v1 import events_pb2
 from shop.fields import ID
 from shop.inventory.v1 import inventory_pb2
 from shop.kernel.v1 import kernel_pb2
-from tests.conftest import DatabaseFactory
-from tests.integration.inventory.api_harness import InventoryApiClients, serve_inventory
-from tests.integration.inventory.harness import MIGRATIONS
-from tests.participant_commands import make_command, send_batch, summarise
+from tests.integration.inventory.harness import InventoryHarness
 from tests.waiting import WAIT_TIMEOUT_SECONDS
-
-DO, UNDO = participant_pb2.OPERATION_DO, participant_pb2.OPERATION_UNDO
-
-
-@pytest_asyncio.fixture
-async def inventory(make_database: DatabaseFactory) -> AsyncIterator[InventoryApiClients]:
-    async with serve_inventory(await make_database("inventory", MIGRATIONS)) as service:
-        created = await post(service, "/v1/products", catalogue_body(lamp=10, rope=1), key="catalogue")
-        assert created.status_code == 201
-        yield service
-
 
 # REST API.
 
 
-async def post(inventory: InventoryApiClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
+async def post(inventory: InventoryHarness, path: str, body: Any = None, key: str = "k") -> httpx.Response:
     return await inventory.http.post(path, json=body, headers={"Idempotency-Key": key} if key else {})
 
 
@@ -63,13 +49,13 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
     return response.status_code, response.json()["code"]
 
 
-async def get_stock_levels(inventory: InventoryApiClients, sku: str) -> tuple[int, int, int]:
+async def get_stock_levels(inventory: InventoryHarness, sku: str) -> tuple[int, int, int]:
     """Return a product's (on hand, sold, received) counts from the REST API."""
     body = (await inventory.http.get(f"/v1/products/{sku}")).json()
     return body["on_hand"], body["sold"], body["received"]
 
 
-async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryApiClients) -> None:
+async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryHarness) -> None:
     created = (await post(inventory, "/v1/products", catalogue_body(anvil=3))).json()["products"]
     assert created == [(await inventory.http.get("/v1/products/anvil")).json()]
     assert created == [
@@ -77,7 +63,7 @@ async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryApiCl
     ]
 
 
-async def test_creating_an_existing_product_updates_price_but_not_stock(inventory: InventoryApiClients) -> None:
+async def test_creating_an_existing_product_updates_price_but_not_stock(inventory: InventoryHarness) -> None:
     (lamp,) = (await post(inventory, "/v1/products", {"products": [product_body("lamp", 99, 5200, "Lamp 2")]})).json()[
         "products"
     ]
@@ -85,7 +71,32 @@ async def test_creating_an_existing_product_updates_price_but_not_stock(inventor
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryApiClients) -> None:
+async def test_listing_is_published_on_creation_and_price_change(inventory: InventoryHarness) -> None:
+    await inventory.create_products("same", lamp=99)
+    await inventory.create_products("raise", 5200, lamp=99, bolt=1)
+    rows = await inventory.rows("SELECT data FROM outbox WHERE topic = 'catalogue' ORDER BY sequence")
+    events = [events_pb2.ProductListed.FromString(data) for (data,) in rows]
+    assert [(event.sku, event.price.minor_units, event.revision) for event in events] == [
+        ("lamp", 4900, 1),
+        ("rope", 4900, 1),
+        ("bolt", 5200, 1),
+        ("lamp", 5200, 2),
+    ]
+
+
+async def test_the_largest_catalogue_request_is_accepted(inventory: InventoryHarness) -> None:
+    response = await post(inventory, "/v1/products", {"products": [product_body(f"s{n}") for n in range(1000)]})
+    assert len(response.json()["products"]) == 1000
+
+
+async def test_concurrent_requests_create_a_product_once_and_add_up_its_deliveries(inventory: InventoryHarness) -> None:
+    await asyncio.gather(*(inventory.create_products(f"k{number}", anvil=3) for number in range(5)))
+    path = "/v1/products/anvil/receipts"
+    await asyncio.gather(*(post(inventory, path, {"quantity": 2}, f"k{number}") for number in range(5)))
+    assert await get_stock_levels(inventory, "anvil") == (13, 0, 13)
+
+
+async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryHarness) -> None:
     skus, token = [], ""
     while True:
         page = (await inventory.http.get("/v1/products", params={"page_size": 1, "page_token": token})).json()
@@ -95,7 +106,7 @@ async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryApiCl
     assert skus == [["lamp"], ["rope"]]
 
 
-async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryApiClients) -> None:
+async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryHarness) -> None:
     body = (await inventory.http.get("/v1/products", params={"sku": ["rope", "kite", "lamp"]})).json()
     assert [item["sku"] for item in body["products"]] == ["rope", "lamp"]
     request = inventory_pb2.ListProductsRequest(skus=["kite", "lamp"])
@@ -107,14 +118,14 @@ async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryApiClien
         )
 
 
-async def test_a_delivery_is_received_once(inventory: InventoryApiClients) -> None:
+async def test_a_delivery_is_received_once(inventory: InventoryHarness) -> None:
     for _ in range(2):
         received = await post(inventory, "/v1/products/lamp/receipts", {"quantity": 5})
         assert (received.status_code, received.json()["on_hand"]) == (201, 15)
     assert await get_stock_levels(inventory, "lamp") == (15, 0, 15)
 
 
-async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryApiClients) -> None:
+async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryHarness) -> None:
     for _ in range(2):
         taken = await post(inventory, "/v1/deductions", lines_body(lamp=2))
         assert (taken.status_code, taken.json()) == (201, {"transaction_id": "key:k", **lines_body(lamp=2)})
@@ -125,7 +136,7 @@ async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryApi
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: InventoryApiClients) -> None:
+async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: InventoryHarness) -> None:
     response = await post(inventory, "/v1/deductions", lines_body(lamp=1, rope=2))
     assert parse_problem(response) == (409, "out-of-stock")
     assert response.json()["details"] == {"sku": "rope", "requested": "2", "on_hand": "1"}
@@ -134,7 +145,7 @@ async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: Inv
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_idempotency_key_reuse_is_rejected(inventory: InventoryApiClients) -> None:
+async def test_idempotency_key_reuse_is_rejected(inventory: InventoryHarness) -> None:
     requests: tuple[tuple[str, Any, Any], ...] = (
         ("/v1/products", catalogue_body(anvil=1), catalogue_body(anvil=2)),
         ("/v1/products/lamp/receipts", {"quantity": 1}, {"quantity": 2}),
@@ -155,14 +166,14 @@ async def test_idempotency_key_reuse_is_rejected(inventory: InventoryApiClients)
     assert await get_stock_levels(inventory, "lamp") == (10, 1, 11)
 
 
-async def test_transaction_is_deducted_once_across_idempotency_keys(inventory: InventoryApiClients) -> None:
+async def test_transaction_is_deducted_once_across_idempotency_keys(inventory: InventoryHarness) -> None:
     for key in ("k1", "k2"):
         response = await post(inventory, "/v1/deductions", lines_body(lamp=1) | {"transaction_id": "t1"}, key)
         assert response.status_code == 201
     assert await get_stock_levels(inventory, "lamp") == (9, 1, 10)
 
 
-async def test_every_post_requires_an_idempotency_key(inventory: InventoryApiClients) -> None:
+async def test_every_post_requires_an_idempotency_key(inventory: InventoryHarness) -> None:
     for path in ("/v1/products", "/v1/products/lamp/receipts", "/v1/deductions", "/v1/deductions/t1/restock"):
         assert parse_problem(await post(inventory, path, {}, key="")) == (400, "idempotency-key-missing")
 
@@ -188,7 +199,7 @@ INVALID_REQUESTS: tuple[tuple[str, Any], ...] = (
 )
 
 
-async def test_invalid_rest_request_is_rejected(inventory: InventoryApiClients) -> None:
+async def test_invalid_rest_request_is_rejected(inventory: InventoryHarness) -> None:
     for number, (path, body) in enumerate(INVALID_REQUESTS):
         response = await post(inventory, path, body, key=f"k{number}")
         assert response.status_code in {400, 422}, (path, body)
@@ -196,7 +207,7 @@ async def test_invalid_rest_request_is_rejected(inventory: InventoryApiClients) 
         assert (await inventory.http.get(path)).status_code in {400, 422}, path
 
 
-async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inventory: InventoryApiClients) -> None:
+async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inventory: InventoryHarness) -> None:
     details = []
     for sku in (5, "a b"):
         response = await post(inventory, "/v1/deductions", {"lines": [{"sku": sku, "quantity": 1}]}, key="k")
@@ -207,7 +218,7 @@ async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inve
 NUL_PAGE_TOKEN_PATH = "/v1/products?page_token=AA"
 
 
-async def test_unknown_product_returns_404(inventory: InventoryApiClients) -> None:
+async def test_unknown_product_returns_404(inventory: InventoryHarness) -> None:
     assert parse_problem(await inventory.http.get("/v1/products/unicorn")) == (404, "not-found")
     response = await post(inventory, "/v1/products/unicorn/receipts", {"quantity": 1})
     assert parse_problem(response) == (404, "not-found")
@@ -220,7 +231,7 @@ def line(sku: str, quantity: int) -> kernel_pb2.Line:
     return kernel_pb2.Line(sku=sku, quantity=quantity)
 
 
-async def test_grpc_create_receive_deduct_and_restock_flow(inventory: InventoryApiClients) -> None:
+async def test_grpc_create_receive_deduct_and_restock_flow(inventory: InventoryHarness) -> None:
     stub = inventory.stub
     price = kernel_pb2.Money(minor_units=700, currency="EUR")
     new_products = [
@@ -279,93 +290,13 @@ GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
 )
 
 
-async def test_grpc_errors_map_to_platform_errors(inventory: InventoryApiClients) -> None:
+async def test_grpc_errors_map_to_platform_errors(inventory: InventoryHarness) -> None:
     await call_unary(inventory.stub.DeductStock, deduct_request("taken"), WAIT_TIMEOUT_SECONDS)
     for method, message, error in GRPC_ERROR_CASES:
         with pytest.raises(error):
             await call_unary(getattr(inventory.stub, method), message, WAIT_TIMEOUT_SECONDS)
 
 
-# The gRPC batch method that coordinators call.
-
-
-def build_command(
-    transaction_id: str, operation: participant_pb2.Operation.ValueType = DO, sku: str = "lamp", **context: Any
-) -> participant_pb2.Command:
-    return make_command(
-        DEDUCT_STOCK, inventory_pb2.DeductStock(lines=[line(sku, 1)]), transaction_id, operation, **context
-    )
-
-
-async def execute_batch(inventory: InventoryApiClients, *commands: participant_pb2.Command) -> list[str]:
-    """Send commands to inventory's `ExecuteBatch` RPC, and summarise each result."""
-    results = await send_batch(inventory.channel, *commands)
-    words = {DO: "stock_deducted", UNDO: "restocked"}
-    return [
-        summarise(result, words.get(command.operation, "")) for command, result in zip(commands, results, strict=True)
-    ]
-
-
-async def test_batch_results_are_in_command_order(inventory: InventoryApiClients) -> None:
-    first = [
-        build_command("t1"),
-        build_command("t2", sku="unicorn"),
-        build_command("t3", sku="rope"),
-        build_command("t4", sku="rope"),
-    ]
-    assert await execute_batch(inventory, *first) == [
-        "stock_deducted",
-        "unknown-product",
-        "stock_deducted",
-        "out-of-stock",
-    ]
-    undo = [build_command(f"t{number}", UNDO) for number in range(1, 6)]
-    assert await execute_batch(inventory, *undo) == [
-        "restocked",
-        "restocked",
-        "restocked",
-        "restocked",
-        "restocked",
-    ]
-    assert await execute_batch(inventory, build_command("t5")) == ["already-compensated"]
-    assert (await get_stock_levels(inventory, "lamp"), await get_stock_levels(inventory, "rope")) == (
-        (10, 0, 10),
-        (1, 0, 1),
-    )
-
-
-async def test_action_duplicate_and_undo_in_one_batch_run_in_sequence(inventory: InventoryApiClients) -> None:
-    results = await execute_batch(
-        inventory, build_command("t1"), build_command("t1"), build_command("t1", UNDO), build_command("t1", UNDO)
-    )
-    assert results == ["stock_deducted", "stock_deducted", "restocked", "restocked"]
-    assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
-
-
-async def test_concurrent_duplicate_batches_deduct_once(inventory: InventoryApiClients) -> None:
-    commands = [build_command(f"t{number}") for number in range(20)]
-    results = await asyncio.gather(execute_batch(inventory, *commands), execute_batch(inventory, *reversed(commands)))
-    assert results[0] == list(reversed(results[1]))
-    assert sorted(results[0]) == ["out-of-stock"] * 10 + ["stock_deducted"] * 10
-    assert await get_stock_levels(inventory, "lamp") == (0, 10, 10)
-
-
-async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryApiClients) -> None:
-    mixed = build_command("t1", UNDO)
-    mixed.request = build_command("t1").request
-    invalid_commands = [
-        mixed,
-        participant_pb2.Command(),
-        build_command("a\0b"),
-        build_command("t2", step="take-stock"),
-        build_command("t3", sku="a\0b"),
-        build_command("t4", sku="x" * 65),
-    ]
-    assert await execute_batch(inventory, *invalid_commands, build_command("t5")) == ["invalid-request"] * 6 + [
-        "stock_deducted"
-    ]
-
-
-async def test_oversized_batch_is_rejected(inventory: InventoryApiClients) -> None:
-    with pytest.raises(InvalidRequestError):
-        await execute_batch(inventory, *(build_command(f"t{number}") for number in range(501)))
+async def test_the_migrations_match_the_models(inventory: InventoryHarness) -> None:
+    assert service.migrations is not None
+    assert await find_schema_differences(inventory.running.url, Base.metadata, service.migrations) == []

@@ -13,8 +13,6 @@ from dockyard.choreography.event_mapping import CHECKOUTS_TOPIC
 from dockyard.choreography.rules import ServiceRules
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.participant.barrier import ExecutionMode, Operation
-from inventory import handlers as inventory
-from inventory.entrypoints import events as inventory_choreography
 from payment import commands
 from payment import handlers as payment
 from payment.domain import PaymentStatus, new_payment
@@ -24,7 +22,6 @@ from shipping.entrypoints import events as shipping_choreography
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
-from tests.integration.inventory import harness as inventory_harness
 from tests.integration.participant.harness import LEASE_MS, ParticipantHarness, code
 from tests.integration.payment import harness as payment_harness
 from tests.integration.shipping import harness
@@ -121,44 +118,6 @@ def checkout(order_id: str) -> events_pb2.Checkout:
 
 
 @asynccontextmanager
-async def open_inventory(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
-    def action_event(order_id: str) -> Message:
-        details = checkout(order_id)
-        return events_pb2.OrderPlaced(order_id=order_id, lines=details.lines, coordination="choreographed")
-
-    async with inventory_harness.open_inventory(
-        await make_database("inventory", inventory_harness.MIGRATIONS)
-    ) as running:
-        yield ParticipantTestAdapter(
-            harness=running,
-            valid_command=lambda transaction_id, mode, lease_ms: inventory.build_deduct_command(
-                transaction_id, [_line("lamp")], mode, lease_ms
-            ),
-            rejected_command=lambda transaction_id, mode: inventory.build_deduct_command(
-                transaction_id, [_line("unicorn")], mode
-            ),
-            completion_command=inventory.build_completion_command,
-            empty_result=inventory.InventoryCommandResult(),
-            states={
-                "none": ActionEffectState.NONE,
-                "held": ActionEffectState.HELD,
-                "deducted": ActionEffectState.APPLIED,
-                "restocked": ActionEffectState.UNDONE,
-            },
-            status=running.status,
-            service_rules=inventory_choreography.RULES,
-            action_event=action_event,
-            compensation_event=lambda order_id: events_pb2.PaymentRejected(order_id=order_id, code="cause"),
-        )
-        await running.stock_levels("lamp")
-
-
-def _line(sku: str) -> Any:
-    (line,) = inventory_harness.build_lines(**{sku: 2})
-    return line
-
-
-@asynccontextmanager
 async def open_shipping(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
         yield ParticipantTestAdapter(
@@ -220,4 +179,4 @@ async def open_payment(make_database: DatabaseFactory) -> AsyncIterator[Particip
         assert sum((await running.ledger()).values()) == 0
 
 
-PARTICIPANT_ADAPTERS: Sequence[Callable[[DatabaseFactory], Any]] = (open_inventory, open_payment, open_shipping)
+PARTICIPANT_ADAPTERS: Sequence[Callable[[DatabaseFactory], Any]] = (open_payment, open_shipping)

@@ -285,7 +285,7 @@ async def test_audit_trail_reports_a_purged_transaction(participant: Participant
 @pytest_asyncio.fixture
 async def large_backlog(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     """Provide the inventory service with enough expired idempotency records for two and a half purge batches."""
-    async with PARTICIPANT_ADAPTERS[0](make_database) as opened:
+    async with PARTICIPANT_ADAPTERS[-1](make_database) as opened:
         await opened.harness.rows(
             "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by)"
             " SELECT $1 || lpad(number::text, 8, '0'), 'deduct-stock', operation, '', 'undo'"

@@ -19,32 +19,24 @@ from dockyard.messaging.relay import OutboxRelay
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.restart_policy import RestartPolicy
-from dockyard.service.serve import ServiceComponents
-from inventory import main as inventory
-from inventory.config import InventorySettings
-from order import main as order
-from order.config import OrderSettings
-from payment import main as payment
-from payment.config import PaymentSettings
-from shipping import main as shipping
-from shipping.config import ShippingSettings
+from dockyard.service.serve import ServiceComponents, load_definition
 from shop.topics import TOPICS
 from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.redis_namespace import NAMESPACE
-from tests.shop_system import SERVICES
+from tests.shop_system import SERVICES, migrations_of
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
 INJECTION_DELAY_SECONDS = 0.01
-# For each service: its main module, settings class and gRPC peers. The addresses point to a closed port, so
+# For each service: its gRPC peers. The addresses point to a closed port, so
 # the gRPC clients raise real errors too.
 SERVICE_CASES: dict[str, Any] = {
-    "order": (order, OrderSettings, ("inventory", "payment", "shipping")),
-    "inventory": (inventory, InventorySettings, ("order",)),
-    "payment": (payment, PaymentSettings, ("order",)),
-    "shipping": (shipping, ShippingSettings, ("order",)),
+    "order": ("inventory", "payment", "shipping"),
+    "inventory": ("order",),
+    "payment": ("order",),
+    "shipping": ("order",),
 }
 
 
@@ -140,7 +132,7 @@ class BackgroundTaskErrorInjector:
 
 @asynccontextmanager
 async def build_service(name: str, database_url: str, redis_url: str, port: int) -> AsyncIterator[ServiceComponents]:
-    module, settings, peers = SERVICE_CASES[name]
+    definition, peers = load_definition(name), SERVICE_CASES[name]
     values: dict[str, Any] = {
         "database_url": database_url,
         "http_port": 1,
@@ -152,7 +144,7 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
         values["card_private_keys"] = PRIVATE_KEY
     if name == "order":
         values["card_public_key"] = PUBLIC_KEY
-    build: AbstractAsyncContextManager[ServiceComponents] = module.PROCESS.build(settings(**values))
+    build: AbstractAsyncContextManager[ServiceComponents] = definition.build(definition.settings(**values))
     async with build as components:
         yield components
 
@@ -161,7 +153,7 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
 async def test_background_tasks_survive_every_client_error(
     name: str, make_database: DatabaseFactory, clean_redis: str
 ) -> None:
-    url = await make_database(name, SERVICE_CASES[name][0].MIGRATIONS)
+    url = await make_database(name, migrations_of(name))
     with closed_port() as port:
         async with build_service(name, url, clean_redis, port) as components, asyncio.TaskGroup() as group:
             injectors = {
@@ -185,7 +177,7 @@ async def test_relays_and_consumers_match_the_declared_topics(make_database: Dat
     with closed_port() as port:
         for name in SERVICE_CASES:
             async with build_service(
-                name, await make_database(name, SERVICE_CASES[name][0].MIGRATIONS), clean_redis, port
+                name, await make_database(name, migrations_of(name)), clean_redis, port
             ) as components:
                 owners = [getattr(target, "__self__", None) for target in components.background_tasks]
                 sources |= {owner._source for owner in owners if isinstance(owner, OutboxRelay)}
@@ -195,4 +187,4 @@ async def test_relays_and_consumers_match_the_declared_topics(make_database: Dat
 
 
 def test_every_service_is_covered() -> None:
-    assert {service.name for service in SERVICES} == SERVICE_CASES.keys()
+    assert {service.name for service in SERVICES} - {"psp"} == SERVICE_CASES.keys()  # psp has no background tasks.

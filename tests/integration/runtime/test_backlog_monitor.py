@@ -6,23 +6,19 @@ import pytest
 
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.db.database import Database
+from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import metrics, names
 from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
-from inventory import main as inventory
-from inventory.adapters.queries import HOLDS as INVENTORY
-from order import main as order
 from order.adapters.backlog_queries import BACKLOG_QUERIES as ORDER
-from payment import main as payment
 from payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
-from shipping import main as shipping
 from shipping.adapters.queries import HOLDS as SHIPPING
 from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
+from tests.shop_system import migrations_of
 
-CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int]]] = {
+CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int]]] = {
     "order": (
-        order,
         ORDER,
         (
             """
@@ -41,19 +37,18 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealthMetrics, dict[str
         {"sagas": 1, "choreographies": 1},
     ),
     "inventory": (
-        inventory,
-        (INVENTORY.backlog, PREPARED_TRANSACTIONS_BACKLOG),
+        (HOLDS_BACKLOG, PREPARED_TRANSACTIONS_BACKLOG),
         (
             """
-            INSERT INTO deductions (transaction_id, lines, status, lease_until)
-            VALUES ('ord_1', '[]', 'held', now() - interval '40 s'), ('ord_2', '[]', 'deducted', NULL)
+            INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+            VALUES ('ord_1', 's', 's', 'order', 'reserve', '', '', now() - interval '40 s'),
+                   ('ord_2', 's', 's', 'order', 'prepare', '', '', now() - interval '99 s')
             """,
         ),
         ServiceHealthMetrics({"holds": 40, "prepared transactions": 0}),
         {"holds": 1, "prepared transactions": 0},
     ),
     "payment": (
-        payment,
         (*PAYMENT, PREPARED_TRANSACTIONS_BACKLOG),
         (
             "INSERT INTO accounts VALUES ('ada', 'Ada')",
@@ -68,7 +63,6 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealthMetrics, dict[str
         {"holds": 1, "payments": 1, "prepared transactions": 0},
     ),
     "shipping": (
-        shipping,
         (SHIPPING.backlog, PREPARED_TRANSACTIONS_BACKLOG),
         (),
         ServiceHealthMetrics({"holds": 0, "prepared transactions": 0}),
@@ -79,8 +73,8 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealthMetrics, dict[str
 
 @pytest.mark.parametrize("name", CASES)
 async def test_backlog_is_reported_in_metrics(name: str, make_database: DatabaseFactory) -> None:
-    module, queries, statements, expected, unfinished = CASES[name]
-    url = await make_database(f"backlog-{name}", module.MIGRATIONS)
+    queries, statements, expected, unfinished = CASES[name]
+    url = await make_database(f"backlog-{name}", migrations_of(name))
     await execute(url, *statements)
     database = Database.open(url, 1, "test")
     await BacklogMonitor(database, queries, SystemClock()).poll()

@@ -6,16 +6,18 @@ MUTANTS = (
     Mutant(
         "stock is oversold",
         "services/inventory/domain.py",
-        "if product.on_hand < line.quantity:",
-        "if product.received < line.quantity:",
+        "if stock.on_hand < line.quantity:",
+        "if stock.on_hand + stock.reserved < line.quantity:",
         ("tests/unit/inventory/test_domain.py::test_held_stock_cannot_be_deducted_or_held_again",),
     ),
     Mutant(
-        "a confirmation deducts restocked items",
-        "services/inventory/domain.py",
-        "DeductionStatus.RESTOCKED: DeductionStatus.RESTOCKED,",
-        "DeductionStatus.RESTOCKED: DeductionStatus.DEDUCTED,",
-        ("tests/unit/inventory/test_domain.py::test_confirm_changes_only_held_deductions",),
+        "a late compensation returns stock twice",
+        "services/inventory/deductions.py",
+        'filter_by(transaction_id=tx.id, status="deducted")',
+        "filter_by(transaction_id=tx.id)",
+        (
+            "tests/integration/inventory/test_deductions.py::test_stock_is_returned_once_after_the_idempotency_records_were_purged",
+        ),
     ),
     Mutant(
         "a dispatched shipment is cancelled",

@@ -1,41 +1,37 @@
-"""The inventory database's first migration: products, stock deductions."""
+"""Create the products and the stock deductions."""
 
+import sqlalchemy as sa
 from alembic import op
+from sqlalchemy.dialects import postgresql
 
 revision = "v1"
 down_revision = None
 
-INVENTORY_DDL = (
-    """
-    CREATE TABLE products (
-        sku text COLLATE "C" PRIMARY KEY,
-        name text COLLATE "C" NOT NULL,
-        price_minor bigint NOT NULL CHECK (price_minor > 0),
-        currency text COLLATE "C" NOT NULL,
-        on_hand bigint NOT NULL CHECK (on_hand >= 0),
-        reserved bigint NOT NULL CHECK (reserved >= 0),
-        sold bigint NOT NULL CHECK (sold >= 0),
-        received bigint NOT NULL,
-        revision bigint NOT NULL,
-        CONSTRAINT products_stock_balanced CHECK (on_hand + reserved + sold = received)
-    ) WITH (fillfactor = 50)
-    """,
-    """
-    CREATE TABLE deductions (
-        transaction_id text COLLATE "C" PRIMARY KEY,
-        lines jsonb NOT NULL,
-        status text COLLATE "C" NOT NULL CHECK (status IN ('held', 'deducted', 'restocked')),
-        deducted_at timestamptz NOT NULL DEFAULT now(),
-        lease_until timestamptz,
-        CONSTRAINT deductions_held_until CHECK ((status = 'held') = (lease_until IS NOT NULL))
-    ) WITH (fillfactor = 90)
-    """,
-    # Only a hold has a lease, so this index need not refer to the status, and a change of status alone can be a
-    # heap-only update.
-    "CREATE INDEX deductions_held ON deductions (lease_until) WHERE lease_until IS NOT NULL",
-)
-
 
 def upgrade() -> None:
-    for statement in INVENTORY_DDL:
-        op.execute(statement)
+    op.create_table(
+        "products",
+        sa.Column("sku", sa.Text(collation="C"), primary_key=True),
+        sa.Column("name", sa.Text(collation="C"), nullable=False),
+        sa.Column("price_minor", sa.BigInteger(), nullable=False),
+        sa.Column("currency", sa.Text(collation="C"), nullable=False),
+        sa.Column("on_hand", sa.BigInteger(), nullable=False),
+        sa.Column("reserved", sa.BigInteger(), nullable=False),
+        sa.Column("sold", sa.BigInteger(), nullable=False),
+        sa.Column("received", sa.BigInteger(), nullable=False),
+        sa.Column("revision", sa.BigInteger(), nullable=False),
+        sa.CheckConstraint("price_minor > 0", name="products_price_positive"),
+        sa.CheckConstraint("least(on_hand, reserved, sold) >= 0", name="products_stock_not_negative"),
+        sa.CheckConstraint("on_hand + reserved + sold = received", name="products_stock_balanced"),
+    )
+    op.create_table(
+        "deductions",
+        sa.Column("transaction_id", sa.Text(collation="C"), primary_key=True),
+        sa.Column("lines", postgresql.JSONB(), nullable=False),
+        sa.Column("status", sa.Text(collation="C"), nullable=False),
+        sa.Column("deducted_at", sa.DateTime(timezone=True), server_default=sa.func.now(), nullable=False),
+        sa.CheckConstraint("status IN ('held', 'deducted', 'restocked')", name="deductions_status_check"),
+    )
+    # Free space in each page lets PostgreSQL update a row without touching its index.
+    op.execute("ALTER TABLE products SET (fillfactor = 50)")
+    op.execute("ALTER TABLE deductions SET (fillfactor = 90)")

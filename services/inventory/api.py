@@ -1,0 +1,177 @@
+"""The REST API of the inventory service."""
+
+from typing import Annotated
+
+from fastapi import APIRouter, Query
+from pydantic import Field
+
+from dockyard.http import IdempotencyKey, PageToken, RequestBody, ResponseBody, StrictJsonRoute
+from dockyard.validation import TRANSACTION_ID
+from inventory import products
+from inventory.deductions import deduct_stock as deduction
+from inventory.domain import LINES_MAX, ON_HAND_MAX, PRODUCTS_MAX, QUANTITY_MAX, Delivery, NewProduct, NewProducts
+from shop.fields import ID, TEXT, Currency, Sku
+from shop.inventory.v1.inventory_pb2 import DeductStock
+from shop.kernel.v1.kernel_pb2 import Line
+from shop.money import Money
+
+# A request with 1,000 products has about 150 KiB.
+PRODUCTS_BODY_BYTES_MAX = 256 * 1024
+
+TransactionId = Annotated[
+    str,
+    TRANSACTION_ID,
+    Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
+]
+
+router = APIRouter(prefix="/v1", tags=["inventory"], route_class=StrictJsonRoute)
+
+
+class MoneyIn(RequestBody):
+    minor_units: int = Field(
+        gt=0,
+        le=10**12,
+        description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
+        examples=[4999],
+    )
+    currency: Currency
+
+
+class ProductIn(RequestBody):
+    sku: Annotated[
+        str,
+        ID,
+        Field(description="The stock keeping unit (SKU) that orders refer to.", examples=["chair"]),
+    ]
+    name: Annotated[str, TEXT, Field(description="The display name.", examples=["Office chair"])]
+    price: MoneyIn = Field(description="The price of one unit.")
+    on_hand: int = Field(
+        default=0, ge=0, le=ON_HAND_MAX, description="The initial stock. Ignored if the product exists.", examples=[100]
+    )
+
+
+class CreateProductsIn(RequestBody):
+    products: list[ProductIn] = Field(
+        min_length=1, max_length=PRODUCTS_MAX, description="The products to create or update."
+    )
+
+
+class StockDeliveryIn(RequestBody):
+    quantity: int = Field(ge=1, le=ON_HAND_MAX, description="The number of units delivered.", examples=[10])
+
+
+class DeductionLineIn(RequestBody):
+    sku: Sku
+    quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
+
+
+class DeductionIn(RequestBody):
+    """Request body with the stock to deduct for one transaction."""
+
+    transaction_id: TransactionId | None = Field(
+        default=None,
+        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        examples=["example-1"],
+    )
+    lines: list[DeductionLineIn] = Field(
+        min_length=1, max_length=LINES_MAX, description="The products to deduct: all of them or none."
+    )
+
+
+class MoneyOut(ResponseBody):
+    minor_units: int
+    currency: str
+
+
+class DeductionLineOut(ResponseBody):
+    sku: str
+    quantity: int
+
+
+class ProductOut(ResponseBody):
+    sku: str
+    name: str
+    price: MoneyOut
+    on_hand: int
+    reserved: int
+    sold: int
+    received: int
+    revision: int
+
+
+class CreatedProductsOut(ResponseBody):
+    products: list[ProductOut]
+
+
+class ProductPageOut(ResponseBody):
+    products: list[ProductOut]
+    next_page_token: str
+
+
+class StockMovementOut(ResponseBody):
+    transaction_id: str
+    lines: list[DeductionLineOut]
+
+
+@router.post("/products", status_code=201, max_body_size=PRODUCTS_BODY_BYTES_MAX)
+async def create_products(body: CreateProductsIn, key: IdempotencyKey) -> CreatedProductsOut:
+    """Create products with their initial stock.
+
+    If a product already exists, its name and price are updated and its stock is unchanged.
+    """
+    request = NewProducts(
+        [
+            NewProduct(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
+            for item in body.products
+        ]
+    )
+    await products.create_products(request, key=key)
+    return CreatedProductsOut(products=ProductOut.from_objects(await products.get_products(request.skus)))
+
+
+@router.get("/products/{sku}")
+async def get_product(sku: Sku) -> ProductOut:
+    """Get a product with its price and stock."""
+    return ProductOut.model_validate(await products.get_product(sku))
+
+
+@router.get("/products")
+async def list_products(
+    sku: Annotated[
+        list[Sku], Query(default_factory=list, description="Return only these SKUs. Unknown ones are omitted.")
+    ],
+    page_size: Annotated[int, Query(ge=1, le=products.PAGE_SIZE_MAX)] = products.PAGE_SIZE,
+    page_token: PageToken = "",
+) -> ProductPageOut:
+    """List all products in SKU order, or look up specific SKUs."""
+    if sku:
+        return ProductPageOut(products=ProductOut.from_objects(await products.get_products(sku)), next_page_token="")
+    page, next_page_token = await products.list_products(page_token, page_size)
+    return ProductPageOut(products=ProductOut.from_objects(page), next_page_token=next_page_token)
+
+
+@router.post("/products/{sku}/receipts", status_code=201)
+async def receive_stock(sku: Sku, body: StockDeliveryIn, key: IdempotencyKey) -> ProductOut:
+    """Add a delivery to a product's stock."""
+    await products.receive_stock(Delivery(sku, body.quantity), key=key)
+    return ProductOut.model_validate(await products.get_product(sku))
+
+
+@router.post("/deductions", status_code=201)
+async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
+    """Deduct stock for a business transaction, such as an order. If any product is short, none is deducted."""
+    request = DeductStock(lines=[Line(sku=line.sku, quantity=line.quantity) for line in body.lines])
+    deducted = await deduction(request, transaction_id=body.transaction_id, key=key)
+    lines = DeductionLineOut.from_objects(deducted.lines)
+    return StockMovementOut(transaction_id=body.transaction_id or f"key:{key}", lines=lines)
+
+
+@router.post("/deductions/{transaction_id:path}/restock")
+async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> StockMovementOut:
+    """Return the units that a transaction deducted to stock.
+
+    If the transaction has not deducted anything yet, a later deduction for it is rejected.
+    """
+    returned = await deduction.undo(transaction_id, key=key)
+    lines = DeductionLineOut.from_objects(returned.lines if returned else [])
+    return StockMovementOut(transaction_id=transaction_id, lines=lines)

@@ -1,0 +1,58 @@
+"""The gRPC API of the inventory service. Coordinators use the framework's `ParticipantService` instead."""
+
+from typing import Any
+
+import grpc
+
+from dockyard.grpc import to_message
+from dockyard.http import resolve_page_size
+from dockyard.validation import IDEMPOTENCY_KEY
+from inventory import products
+from inventory.deductions import deduct_stock
+from inventory.domain import Delivery, NewProduct, NewProducts
+from shop.inventory.v1 import inventory_pb2 as messages
+from shop.inventory.v1.inventory_pb2_grpc import InventoryServiceServicer
+from shop.money import Money
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class InventoryServicer(InventoryServiceServicer):
+    async def CreateProducts(
+        self, request: messages.CreateProductsRequest, context: Context
+    ) -> messages.CreateProductsResponse:
+        key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
+        new_products = NewProducts([_new_product(item) for item in request.products])
+        await products.create_products(new_products, key=key)
+        return to_message(messages.CreateProductsResponse, products=await products.get_products(new_products.skus))
+
+    async def GetProduct(self, request: messages.GetProductRequest, context: Context) -> messages.GetProductResponse:
+        return to_message(messages.GetProductResponse, product=await products.get_product(request.sku))
+
+    async def ListProducts(
+        self, request: messages.ListProductsRequest, context: Context
+    ) -> messages.ListProductsResponse:
+        if request.skus:
+            return to_message(messages.ListProductsResponse, products=await products.get_products(request.skus))
+        page_size = resolve_page_size(request.page_size, products.PAGE_SIZE, products.PAGE_SIZE_MAX)
+        page, next_page_token = await products.list_products(request.page_token, page_size)
+        return to_message(messages.ListProductsResponse, products=page, next_page_token=next_page_token)
+
+    async def ReceiveStock(
+        self, request: messages.ReceiveStockRequest, context: Context
+    ) -> messages.ReceiveStockResponse:
+        key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
+        await products.receive_stock(Delivery(request.sku, request.quantity), key=key)
+        return to_message(messages.ReceiveStockResponse, product=await products.get_product(request.sku))
+
+    async def DeductStock(self, request: messages.DeductStockRequest, context: Context) -> messages.DeductStockResponse:
+        deducted = await deduct_stock(messages.DeductStock(lines=request.lines), transaction_id=request.transaction_id)
+        return messages.DeductStockResponse(deducted=deducted)
+
+    async def Restock(self, request: messages.RestockRequest, context: Context) -> messages.RestockResponse:
+        returned = await deduct_stock.undo(request.transaction_id)
+        return messages.RestockResponse(restocked=messages.Restocked(lines=returned.lines if returned else []))
+
+
+def _new_product(item: messages.NewProduct) -> NewProduct:
+    return NewProduct(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)

@@ -1,0 +1,14 @@
+"""The declaration of the inventory service, on which the other modules register their handlers."""
+
+from pathlib import Path
+
+from dockyard import Service, ServiceSettings
+from inventory.models import Base
+
+service = Service(
+    "inventory",
+    settings=ServiceSettings,
+    metadata=Base.metadata,
+    migrations=Path(__file__).parent / "migrations",
+    description="Products, their prices and their stock.",
+)
