@@ -1,6 +1,6 @@
 """Tests of how a service applies its choreography rules to delivered events."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,6 +14,9 @@ from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
 from dockyard.choreography.runner import CompensationRejectedError
 from dockyard.db import migrate
 from dockyard.errors import StartupError
+from dockyard.participant.barrier import BarrierKey, Operation
+from dockyard.participant.pending_outcomes import OutcomeListeners, Pending
+from dockyard.participant.registered_action import RegisteredAction
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
@@ -193,3 +196,29 @@ def test_rules_must_be_the_services_own_and_unambiguous() -> None:
         Service[ServiceSettings]("flights").choreography(RULES)
     with pytest.raises(ValueError, match="two rules on TripAborted"):
         Service[ServiceSettings]("hotels").choreography([*RULES, RULES[1]])
+
+
+class AlwaysPending(RegisteredAction[RoomRequest, Reservation]):
+    """An action whose outcomes the test supplies later, as an outside system would."""
+
+    async def execute(self, runtime: object, command: object, options: object) -> None:
+        raise NotImplementedError
+
+    async def execute_in_unit(self, runtime: object, unit: object, commands: Sequence[object]) -> list[Pending]:
+        return [Pending() for _ in commands]
+
+
+async def test_a_pending_outcome_is_published_once_after_a_restart(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("hotels")
+    service.add_action(AlwaysPending(lambda: service.context, RESERVE_ROOM))
+    service.choreography(RULES)
+    async with service.running(settings, background_tasks=False):
+        await deliver(service, TRIPS, ("a", TripRequested()), ("a", TripRequested()), ("b", TripRequested()))
+        assert await read_outbox(service, OUTCOMES) == []
+    outcomes = {"a": Reservation(70), "b": RejectedError("no rooms", code="sold-out"), "orchestrated": Reservation(1)}
+    recorded = [(BarrierKey(key, RESERVE_ROOM.name, Operation.DO), outcome) for key, outcome in outcomes.items()]
+    async with service.running(settings, background_tasks=False) as context:
+        for _ in range(2):
+            async with context.unit() as unit:
+                await context.get(OutcomeListeners).notify(unit, recorded)
+        assert await read_outbox(service, OUTCOMES) == [("a", Outcome("reserved for 70")), ("b", Outcome("sold-out"))]
