@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator
 
 from sqlalchemy import text
-from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.audit.databases import Databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
@@ -73,7 +72,7 @@ async def sagas_finish(db: Databases) -> AsyncIterator[Finding]:
 async def holds_are_resolved(db: Databases) -> AsyncIterator[Finding]:
     """Check that every TCC hold is confirmed or cancelled soon after it expires."""
     for service, session in db.items():
-        for hold in await session.execute(SELECT_HOLDS) if await _exists(session, "holds") else ():
+        for hold in await session.execute(SELECT_HOLDS):
             if hold.overdue_seconds > UNRESOLVED_SECONDS_MAX:
                 message = f"{hold.step} is still held in {service}, {hold.overdue_seconds:.0f} s after it expired"
                 yield Violation(hold.transaction_id, message)
@@ -123,17 +122,11 @@ async def operator_warnings(db: Databases) -> AsyncIterator[Finding]:
             counts["dead_letters"] += key.blocked
             message = f"{service}: {key.blocked} blocked in consumer group {key.consumer_group}: {key.error}"
             yield AuditWarning("dead-letters", (key.subject,), message)
-        for action in (
-            await session.execute(SELECT_FORCED_ACTIONS) if await _exists(session, "operator_actions") else ()
-        ):
+        for action in await session.execute(SELECT_FORCED_ACTIONS):
             counts["forced_actions"] += 1
             message = f"{action.operator} forced `{action.action_type}` against the services' records"
             yield AuditWarning("forced-action", (action.transaction_id,), f"{message}: {action.justification}")
     yield Checked(counts)
-
-
-async def _exists(session: AsyncSession, table: str) -> bool:
-    return bool(await session.scalar(text("SELECT to_regclass(:table) IS NOT NULL"), {"table": table}))
 
 
 BUILTIN_INVARIANTS = (

@@ -18,6 +18,10 @@ INSERT_SAGA = """
     INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, status, parked_reason)
     VALUES ('trp_1', 'book-trip', 1, '{}', '', now(), now() - interval '%s', '%s', 'hotels is down')
 """
+INSERT_HOLD = """
+    INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+    VALUES ('trp_1', 'reserve-room', 'reserve-room', 'trips', 'reserve', '', '', now() - interval '%s')
+"""
 
 
 @pytest_asyncio.fixture
@@ -97,8 +101,10 @@ async def test_violation_is_reported_if_two_settled_scans_find_it(scans: list[li
         (INSERT_SAGA % ("1 h", "compensating"), [], ["sagas_finish"], []),
         (INSERT_SAGA % ("1 h", "parked"), [], [], ["parked"]),
         (INSERT_SAGA % ("1 h", "ended"), [], [], []),
+        (INSERT_HOLD % "-1 h", ["holds in trips"], [], []),
+        (INSERT_HOLD % "1 h", [], ["holds_are_resolved"], []),
     ],
-    ids=["running", "stuck", "parked", "ended"],
+    ids=["running", "stuck", "parked", "ended", "held", "expired"],
 )
 async def test_builtin_invariants_tell_stuck_work_from_work_in_flight(
     urls: dict[str, str], statement: str, in_flight: list[str], violations: list[str], warnings: list[str]
