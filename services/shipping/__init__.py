@@ -1,0 +1,1 @@
+"""The shipping service: carriers, their daily capacity, and shipments."""

@@ -1,18 +1,16 @@
-"""Domain model of the shipping service: the choice of carrier and date, and shipment status transitions."""
+"""The rules of the shipping service: valid requests, the choice of carrier and day, and a shipment's statuses."""
 
-import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import date, timedelta
 from enum import StrEnum
+from typing import Protocol, TypeVar
 
-import msgspec
-
-from dockyard.errors import InvalidRequestError, RejectedError
-from dockyard.participant.barrier import ExecutionMode, Operation
-from shop.fields import ADDRESS_FIELDS
+from dockyard.errors import ConflictError, InvalidRequestError, RejectedError
+from shop.fields import ADDRESS_FIELDS, ID, TEXT, ZONE
 
 PARCELS_MAX = 100
 PARCELS_PER_DAY_MAX = 10**9
+ZONES_MAX = 300
 
 
 class ShipmentStatus(StrEnum):
@@ -25,81 +23,39 @@ class ShipmentStatus(StrEnum):
     CANCELLED = "cancelled"
 
 
-# A prepared shipment starts as released: it is invisible until its transaction commits, which confirms the order.
-INITIAL_STATUS: Mapping[ExecutionMode, ShipmentStatus] = {
-    ExecutionMode.IMMEDIATE: ShipmentStatus.BOOKED,
-    ExecutionMode.RESERVE: ShipmentStatus.HELD,
-    ExecutionMode.PREPARE: ShipmentStatus.RELEASED,
-}
-# The status after a confirm and after a cancellation. A dispatched shipment cannot be cancelled.
-STATUS_AFTER_CONFIRM: Mapping[ShipmentStatus, ShipmentStatus] = {
-    ShipmentStatus.HELD: ShipmentStatus.RELEASED,
-    ShipmentStatus.BOOKED: ShipmentStatus.BOOKED,
-    ShipmentStatus.RELEASED: ShipmentStatus.RELEASED,
-    ShipmentStatus.DISPATCHED: ShipmentStatus.DISPATCHED,
-    ShipmentStatus.CANCELLED: ShipmentStatus.CANCELLED,
-}
-STATUS_AFTER_CANCEL: Mapping[ShipmentStatus, ShipmentStatus] = {
-    ShipmentStatus.HELD: ShipmentStatus.CANCELLED,
-    ShipmentStatus.BOOKED: ShipmentStatus.CANCELLED,
-    ShipmentStatus.RELEASED: ShipmentStatus.CANCELLED,
-    ShipmentStatus.CANCELLED: ShipmentStatus.CANCELLED,
-}
+# The statuses that become `released` when the order is confirmed.
+AWAITING_CONFIRMATION = (ShipmentStatus.HELD, ShipmentStatus.BOOKED)
 
 
-class Address(msgspec.Struct, frozen=True):
-    name: str
-    street: str
-    city: str
-    postcode: str
-    zone: str
-
-
-class CarrierZoneCapacity(msgspec.Struct, frozen=True):
-    """A carrier's daily parcel capacity for one destination zone."""
+class Slot(Protocol):
+    """One carrier's capacity for one zone on one day."""
 
     carrier_id: str
-    zone: str
-    parcels_per_day: int
-
-
-CapacityKey = tuple[str, str, date]
-"""The (carrier id, zone, ship date) for which shipping capacity is counted."""
-
-
-class CarrierCapacitySlot(msgspec.Struct, frozen=True):
-    """The carrier capacity that a shipment occupies: a number of parcels for one zone on one date."""
-
-    carrier_id: str
-    zone: str
     ship_date: date
-    parcels: int
-
-    @property
-    def capacity_key(self) -> CapacityKey:
-        return self.carrier_id, self.zone, self.ship_date
+    booked: int
+    capacity: int
 
 
-def validate_address(address: Address) -> Address:
-    """Return the address if all its fields are valid, or raise `InvalidRequestError`."""
+SlotT = TypeVar("SlotT", bound=Slot)
+
+
+def check_booking(address: Mapping[str, str], parcels: int) -> None:
+    """Raise `InvalidRequestError` if an address field or the number of parcels is invalid."""
     for name, constraint in ADDRESS_FIELDS.items():
-        constraint.check(name, getattr(address, name))
-    return address
-
-
-def validate_parcels(parcels: int) -> int:
-    """Return the number of parcels if it is in range, or raise `InvalidRequestError`."""
+        constraint.check(name, address[name])
     if not 1 <= parcels <= PARCELS_MAX:
         raise InvalidRequestError(f"a shipment must have 1 to {PARCELS_MAX} parcels, not {parcels}")
-    return parcels
 
 
-def derive_shipment_id(transaction_id: str) -> str:
-    """Derive a deterministic shipment id from the transaction id.
-
-    A transaction has one shipment, so the id is known even while the row is only prepared and cannot be read.
-    """
-    return f"shp_{hashlib.sha256(transaction_id.encode()).hexdigest()[:32]}"
+def check_carrier(carrier_id: str, name: str, capacities: Sequence[tuple[str, int]]) -> None:
+    """Raise `InvalidRequestError` if a carrier or its (zone, parcels per day) pairs are invalid."""
+    ID.check("carrier_id", carrier_id)
+    TEXT.check("name", name)
+    zones = {ZONE.check("zone", zone) for zone, _ in capacities}
+    if not 1 <= len(capacities) <= ZONES_MAX or len(zones) < len(capacities):
+        raise InvalidRequestError(f"a carrier must have 1 to {ZONES_MAX} zones, without duplicates")
+    if any(not 0 <= parcels <= PARCELS_PER_DAY_MAX for _, parcels in capacities):
+        raise InvalidRequestError(f"parcels_per_day must be 0 to {PARCELS_PER_DAY_MAX}")
 
 
 def bookable_dates(today: date, booking_window_days: int) -> list[date]:
@@ -107,63 +63,42 @@ def bookable_dates(today: date, booking_window_days: int) -> list[date]:
     return [today + timedelta(days=offset) for offset in range(1, booking_window_days + 1)]
 
 
-def capacity_keys(carrier_zones: Iterable[CarrierZoneCapacity], days: Iterable[date]) -> set[CapacityKey]:
-    """Return a (carrier id, zone, date) key for each combination of a carrier's delivery zone and a day."""
-    days = list(days)
-    return {(carrier_zone.carrier_id, carrier_zone.zone, day) for carrier_zone in carrier_zones for day in days}
-
-
-def choose_slot(
-    zone: str,
-    parcels: int,
-    carrier_zones: Sequence[CarrierZoneCapacity],
-    remaining: Mapping[CapacityKey, int],
-    days: Sequence[date],
-) -> CarrierCapacitySlot:
-    """Choose a shipment's carrier and date: the earliest day with enough capacity, then the lowest carrier id.
+def choose_slot(zone: str, parcels: int, slots: Sequence[SlotT]) -> SlotT:
+    """Choose among a zone's slots: the earliest day with room for all parcels, then the lowest carrier id.
 
     Raises:
-        RejectedError: If no carrier serves the zone, or none has enough capacity on any of the days.
+        RejectedError: If no carrier serves the zone, or none has enough capacity on any day.
     """
-    if all(carrier_zone.zone != zone for carrier_zone in carrier_zones):
+    if not slots:
         raise RejectedError(f"no carrier serves {zone}", code="zone-not-served", details={"zone": zone})
-    for day in days:
-        slot = find_slot_on_day(zone, parcels, carrier_zones, remaining, day)
-        if slot is not None:
-            return slot
-    raise RejectedError(
-        f"no carrier has capacity for {zone} up to {days[-1]}", code="no-capacity", details={"zone": zone}
-    )
+    free = [slot for slot in slots if slot.booked + parcels <= slot.capacity]
+    if not free:
+        last_day = max(slot.ship_date for slot in slots)
+        raise RejectedError(
+            f"no carrier has capacity for {zone} up to {last_day}", code="no-capacity", details={"zone": zone}
+        )
+    return min(free, key=lambda slot: (slot.ship_date, slot.carrier_id))
 
 
-def find_slot_on_day(
-    zone: str,
-    parcels: int,
-    carrier_zones: Sequence[CarrierZoneCapacity],
-    remaining: Mapping[CapacityKey, int],
-    day: date,
-) -> CarrierCapacitySlot | None:
-    """Return a shipping slot with the first carrier, by id, that has room for the parcels on one day, or None."""
-    for carrier_zone in sorted((item for item in carrier_zones if item.zone == zone), key=lambda item: item.carrier_id):
-        if remaining[carrier_zone.carrier_id, zone, day] >= parcels:
-            return CarrierCapacitySlot(carrier_zone.carrier_id, zone, day, parcels)
-    return None
+def format_label(shipment_id: str, slot: Slot) -> str:
+    """Return the text of a shipment's parcel label."""
+    return f"{slot.carrier_id}-{slot.ship_date:%Y%m%d}-{shipment_id[-12:]}".upper()
 
 
-def status_after(status: ShipmentStatus | None, operation: Operation) -> ShipmentStatus:
-    """Return a shipment's new status after its booking is confirmed or cancelled.
+def status_after_confirm(status: str) -> ShipmentStatus:
+    """Return a shipment's status once its order is confirmed. A cancelled or dispatched shipment does not change."""
+    return ShipmentStatus.RELEASED if status in AWAITING_CONFIRMATION else ShipmentStatus(status)
 
-    Cancelling a shipment that does not exist succeeds.
 
-    Raises:
-        RejectedError: If there is no shipment to confirm, or the shipment to cancel is already dispatched.
-    """
-    if operation is Operation.CONFIRM:
-        if status is None:
-            raise RejectedError("the transaction has no held or prepared shipment to confirm", code="hold-not-found")
-        return STATUS_AFTER_CONFIRM[status]
-    if status is None:
-        return ShipmentStatus.CANCELLED
-    if status not in STATUS_AFTER_CANCEL:
+def status_after_cancel(status: str) -> ShipmentStatus:
+    """Return a shipment's status once it is cancelled. Raises `RejectedError` if it is already dispatched."""
+    if status == ShipmentStatus.DISPATCHED:
         raise RejectedError("the shipment is already dispatched and cannot be cancelled", code="already-dispatched")
-    return STATUS_AFTER_CANCEL[status]
+    return ShipmentStatus.CANCELLED
+
+
+def status_after_dispatch(status: str) -> ShipmentStatus:
+    """Return a shipment's status once it is dispatched. Raises `ConflictError` unless its order is confirmed."""
+    if status not in (ShipmentStatus.RELEASED, ShipmentStatus.DISPATCHED):
+        raise ConflictError(f"the shipment is {status}; its order must be confirmed first", code="not-released")
+    return ShipmentStatus.DISPATCHED

@@ -1,338 +1,177 @@
-"""Shipping commands and their handler, which runs a batch in one database transaction, with a result for each."""
+"""The writes of the shipping service: its step of a checkout, its own commands, and its reaction to orders."""
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
-from datetime import date, datetime
-from typing import TypeVar
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import date
 
-import msgspec
-from msgspec.structs import replace
+from sqlalchemy import func, select, update
+from sqlalchemy.dialects.postgresql import insert
 
-from dockyard.errors import ConflictError, DockyardError, LockTimeoutError, NotFoundError, RejectedError
-from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
-from dockyard.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
-from dockyard.participant.stored_results import StoredResult, rejection_result
-from shipping.domain import (
-    INITIAL_STATUS,
-    Address,
-    CapacityKey,
-    CarrierCapacitySlot,
-    CarrierZoneCapacity,
-    ShipmentStatus,
-    bookable_dates,
-    capacity_keys,
-    choose_slot,
-    derive_shipment_id,
-    find_slot_on_day,
-    status_after,
-    validate_address,
-    validate_parcels,
+from dockyard import InvalidRequestError, NotFoundError, Transaction
+from dockyard.grpc import to_message
+from dockyard.participant import ActionLabels, ExecutionMode
+from shipping import domain
+from shipping.domain import ShipmentStatus
+from shipping.models import CapacityDay, Carrier, CarrierZone, Shipment
+from shipping.service import service
+from shop.actions import BOOK_SHIPMENT
+from shop.events.v1.events_pb2 import OrderConfirmed, ShipmentDispatched
+from shop.fields import ADDRESS_FIELDS
+from shop.shipping.v1 import shipping_pb2
+from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
+from shop.topics import ORDERS, SHIPMENTS
+
+LABELS = ActionLabels(
+    done="shipment booked",
+    compensated="booking cancelled",
+    held="shipping slot held",
+    prepared="shipment prepared",
+    confirmed="booking confirmed",
+    while_held="capacity held",
 )
-from shipping.ports import NewShipment, Shipment, UnitOfWork
 
-BOOK_SHIPMENT = "book-shipment"
+service.publishes(SHIPMENTS)
 
 
-class BookShipment(msgspec.Struct, frozen=True):
-    """Command payload that books or holds carrier capacity for a shipment.
+@service.action(BOOK_SHIPMENT, labels=LABELS)
+async def book(tx: Transaction, request: BookShipment) -> ShipmentBooked:
+    # A prepared shipment is invisible until its transaction commits, which happens only for a confirmed order.
+    status = ShipmentStatus.RELEASED if tx.mode is ExecutionMode.PREPARE else ShipmentStatus.BOOKED
+    return _add_shipment(tx, request, status)
 
-    `lease_ms` is how long a slot is held before the service queries the transaction's outcome.
+
+@book.try_
+async def hold(tx: Transaction, request: BookShipment) -> ShipmentBooked:
+    return _add_shipment(tx, request, ShipmentStatus.HELD)
+
+
+@book.confirm
+async def confirm(tx: Transaction, booking: ShipmentBooked) -> None:
+    shipment = await tx.session.get_one(Shipment, booking.shipment_id, with_for_update=True)
+    shipment.status = domain.status_after_confirm(shipment.status)
+
+
+@book.cancel
+@book.compensate
+async def cancel(tx: Transaction, booking: ShipmentBooked) -> None:
+    shipment = await tx.session.get_one(Shipment, booking.shipment_id, with_for_update=True)
+    shipment.status = domain.status_after_cancel(shipment.status)
+    day_key = (shipment.carrier_id, shipment.zone, shipment.ship_date)
+    day = await tx.session.get_one(CapacityDay, day_key, with_for_update=True)
+    day.booked -= shipment.parcels
+
+
+@book.find
+async def find_booking(tx: Transaction) -> ShipmentBooked | None:
+    """Find the shipment of an order that is cancelled after the framework has purged the booking's result."""
+    shipment = await tx.session.scalar(select(Shipment).where(Shipment.transaction_id == tx.id))
+    return None if shipment is None or shipment.status == ShipmentStatus.CANCELLED else _to_booking(shipment)
+
+
+@book.prefetch
+async def locked_days(tx: Transaction, requests: Sequence[BookShipment]) -> dict[str, list[CapacityDay]]:
+    """Lock the bookable days of a batch's zones, and return them by zone. Days that do not exist yet are created.
+
+    The lock on the carriers' zones keeps other transactions from creating the same days or changing the capacity.
     """
+    zones = {request.address.zone for request in requests}
+    dates = domain.bookable_dates(tx.now.date(), service.settings.booking_window_days)
+    served = await tx.session.scalars(
+        select(CarrierZone)
+        .where(CarrierZone.zone.in_(zones))
+        .order_by(CarrierZone.zone, CarrierZone.carrier_id)
+        .with_for_update()
+    )
+    existing = await tx.session.scalars(
+        select(CapacityDay).where(CapacityDay.zone.in_(zones), CapacityDay.ship_date.in_(dates)).with_for_update()
+    )
+    known = {(day.carrier_id, day.zone, day.ship_date): day for day in existing}
+    days: dict[str, list[CapacityDay]] = {zone: [] for zone in zones}
+    for offer in served:
+        days[offer.zone] += [known.get((offer.carrier_id, offer.zone, on)) or _add_day(tx, offer, on) for on in dates]
+    return days
 
-    address: Address
-    parcels: int
-    at: datetime
-    lease_ms: int = 0
+
+def _add_day(tx: Transaction, offer: CarrierZone, ship_date: date) -> CapacityDay:
+    day = CapacityDay(
+        carrier_id=offer.carrier_id, zone=offer.zone, ship_date=ship_date, booked=0, capacity=offer.parcels_per_day
+    )
+    tx.session.add(day)
+    return day
 
 
-class ConfirmOrCancelBooking(msgspec.Struct, frozen=True):
-    """Command payload that confirms or cancels a shipment booking. The command's key says which of the two."""
+def _add_shipment(tx: Transaction, request: BookShipment, status: ShipmentStatus) -> ShipmentBooked:
+    if tx.step != BOOK_SHIPMENT.name:
+        raise InvalidRequestError(f"a transaction has one shipment, so its step must be {BOOK_SHIPMENT.name}")
+    address = {name: getattr(request.address, name) for name in ADDRESS_FIELDS}
+    zone, parcels = request.address.zone, request.parcels or 1
+    domain.check_booking(address, parcels)
+    day = domain.choose_slot(zone, parcels, locked_days(tx)[zone])
+    day.booked += parcels
+    shipment_id = tx.new_id("shp")
+    shipment = Shipment(
+        shipment_id=shipment_id,
+        transaction_id=tx.id,
+        carrier_id=day.carrier_id,
+        zone=zone,
+        ship_date=day.ship_date,
+        parcels=parcels,
+        address=address,
+        status=status,
+        label=domain.format_label(shipment_id, day),
+        booked_at=tx.now,
+    )
+    tx.session.add(shipment)
+    return _to_booking(shipment)
 
 
-class DispatchShipment(msgspec.Struct, frozen=True):
+def _to_booking(shipment: Shipment) -> ShipmentBooked:
+    return to_message(ShipmentBooked, shipment, ship_date=shipment.ship_date.isoformat())
+
+
+@service.subscribe_batch(ORDERS, OrderConfirmed)
+async def release_shipments(batch: Sequence[tuple[Transaction, OrderConfirmed]]) -> None:
+    """Allow the shipments of confirmed orders to be dispatched."""
+    session, order_ids = batch[0][0].session, [tx.id for tx, _ in batch]
+    await session.execute(
+        update(Shipment)
+        .where(Shipment.transaction_id.in_(order_ids), Shipment.status.in_(domain.AWAITING_CONFIRMATION))
+        .values(status=ShipmentStatus.RELEASED)
+    )
+
+
+@dataclass(frozen=True)
+class Dispatch:
     shipment_id: str
-    at: datetime
-    traceparent: str = ""
 
 
-class CreateCarrier(msgspec.Struct, frozen=True):
-    carrier_id: str
-    name: str
-    carrier_zones: tuple[CarrierZoneCapacity, ...]
-
-
-ShippingAction = BookShipment | ConfirmOrCancelBooking | DispatchShipment | CreateCarrier
-
-
-class ShippingCommandResult(msgspec.Struct, frozen=True):
-    """Result of a shipping command: the affected shipment's id, carrier and date, each empty if it does not apply."""
-
-    shipment_id: str = ""
-    carrier_id: str = ""
-    ship_date: str = ""
-
-
-CommandOutcome = StoredResult[ShippingCommandResult] | DockyardError
-OutcomesByIndex = dict[int, CommandOutcome]
-E = TypeVar("E", bound=ShippingAction)
-
-EMPTY_RESULT = StoredResult(ShippingCommandResult())
-
-
-def build_booking_command(
-    transaction_id: str, booking: BookShipment, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> ParticipantCommand[ShippingAction]:
-    """Build the command to book a shipment. Raise `InvalidRequestError` for a bad address or parcel count."""
-    payload = msgspec.json.encode((validate_address(booking.address), validate_parcels(booking.parcels)))
-    return ParticipantCommand(
-        build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, Operation.DO), payload, mode), booking
-    )
-
-
-def build_completion_command(
-    transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> ParticipantCommand[ShippingAction]:
-    """Build the command that confirms or cancels a transaction's shipment booking."""
-    return ParticipantCommand(
-        build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, operation), b"", mode), ConfirmOrCancelBooking()
-    )
-
-
-def build_prepared_result(command: ParticipantCommand[ShippingAction]) -> ShippingCommandResult:
-    """Build the result for a retried shipment booking that is already prepared for two-phase commit.
-
-    The prepared row cannot be read, so the result has only the shipment id.
-    """
-    return ShippingCommandResult(derive_shipment_id(get_transaction_id(command)))
-
-
-async def handle_batch(
-    unit: UnitOfWork, commands: Sequence[ParticipantCommand[ShippingAction]], booking_window_days: int
-) -> list[CommandOutcome]:
-    """Apply a batch of shipping commands in one unit of work, and return their outcomes in order.
-
-    To prevent deadlocks, every transaction locks shipments first and capacity rows second.
-    """
-    created = await _create_carriers(unit, _select_commands(commands, CreateCarrier))
-    dispatched = await _dispatch_shipments(unit, _select_commands(commands, DispatchShipment))
-    completions = await _plan_completions(unit, _select_commands(commands, ConfirmOrCancelBooking))
-    bookings = _select_commands(commands, BookShipment)
-    freed_keys = {completion.freed_slot.capacity_key for completion in completions if completion.freed_slot}
-    capacity = await _lock_capacity(unit, list(bookings.values()), freed_keys, booking_window_days)
-    outcomes = (
-        created
-        | dispatched
-        | await _apply_completions(unit, completions, capacity)
-        | await _book_shipments(unit, bookings, capacity)
-    )
-    await unit.shipping.adjust_booked({key: parcels for key, parcels in capacity.booked_delta.items() if parcels})
-    return [outcomes[index] for index in range(len(commands))]
-
-
-def _select_commands(
-    commands: Sequence[ParticipantCommand[ShippingAction]], action_type: type[E]
-) -> dict[int, tuple[BarrierClaimRequest, E]]:
-    """Select the shipping commands of one payload type from a batch, keyed by their index in the batch."""
-    return {
-        index: (command.claim_request, command.effect)
-        for index, command in enumerate(commands)
-        if isinstance(command.effect, action_type)
-    }
-
-
-class _ConfirmOrCancelPlan(msgspec.Struct, frozen=True):
-    """The planned outcome of confirming or cancelling one shipment. `changed` is the shipment to save, if any."""
-
-    index: int
-    outcome: CommandOutcome
-    changed: Shipment | None = None
-
-    @property
-    def freed_slot(self) -> CarrierCapacitySlot | None:
-        return self.changed.slot if self.changed and self.changed.status is ShipmentStatus.CANCELLED else None
-
-
-async def _plan_completions(
-    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, ConfirmOrCancelBooking]]
-) -> list[_ConfirmOrCancelPlan]:
-    """Lock the shipments to confirm or cancel, and plan the change for each without writing it."""
-    shipments, contended = await unit.shipping.lock_shipments(
-        {claim_request.key.transaction_id for claim_request, _ in requests.values()}
-    )
-    return [
-        _ConfirmOrCancelPlan(index, LockTimeoutError.for_row(claim_request.key.transaction_id))
-        if claim_request.key.transaction_id in contended
-        else _plan_completion(index, claim_request.key.operation, shipments.get(claim_request.key.transaction_id))
-        for index, (claim_request, _) in requests.items()
-    ]
-
-
-def _plan_completion(index: int, operation: Operation, shipment: Shipment | None) -> _ConfirmOrCancelPlan:
-    try:
-        status = status_after(shipment.status if shipment else None, operation)
-    except RejectedError as error:
-        return _ConfirmOrCancelPlan(index, rejection_result(error))
-    if shipment is None or (status is ShipmentStatus.CANCELLED and operation is Operation.CONFIRM):
-        return _ConfirmOrCancelPlan(index, EMPTY_RESULT)
-    return _ConfirmOrCancelPlan(
-        index, _success_result(shipment), replace(shipment, status=status) if status is not shipment.status else None
-    )
-
-
-async def _apply_completions(
-    unit: UnitOfWork, completions: Sequence[_ConfirmOrCancelPlan], capacity: "_LockedCapacity"
-) -> OutcomesByIndex:
-    """Save planned confirmations and cancellations, and free the capacity of cancelled shipments.
-
-    A cancellation whose capacity row another transaction has locked is not applied, and gets a `LockTimeoutError`.
-    """
-    outcomes: OutcomesByIndex = {}
-    changed: list[Shipment] = []
-    for completion in completions:
-        slot = completion.freed_slot
-        if slot is not None and slot.capacity_key in capacity.contended:
-            outcomes[completion.index] = LockTimeoutError.for_row(slot.zone)
-            continue
-        outcomes[completion.index] = completion.outcome
-        changed += [completion.changed] if completion.changed else []
-        if slot is not None:
-            capacity.allocate(slot.capacity_key, -slot.parcels)
-    await unit.shipping.save_statuses(changed)
-    return outcomes
-
-
-@dataclass(slots=True)
-class _LockedCapacity:
-    """In-memory copy of the carrier capacity rows that a batch of shipping commands has locked.
-
-    Attributes:
-        days: The dates that can be booked.
-        remaining: The free capacity, in parcels.
-        contended: The capacity rows that another transaction has locked.
-        booked_delta: The net number of parcels that this batch has booked.
-    """
-
-    carrier_zones: Sequence[CarrierZoneCapacity] = ()
-    days: Sequence[date] = ()
-    remaining: dict[CapacityKey, int] = field(default_factory=dict)
-    contended: Collection[CapacityKey] = ()
-    booked_delta: dict[CapacityKey, int] = field(default_factory=dict)
-
-    def allocate(self, key: CapacityKey, parcels: int) -> None:
-        self.remaining[key] -= parcels
-        self.booked_delta[key] = self.booked_delta.get(key, 0) + parcels
-
-
-async def _book_shipments(
-    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, BookShipment]], capacity: _LockedCapacity
-) -> OutcomesByIndex:
-    """Assign the earliest free carrier slot to each booking, or reject it, and insert the new shipments.
-
-    A booking in a zone whose capacity is locked by another transaction gets `LockTimeoutError` instead.
-    """
-    contended_zones = {zone for _, zone, _ in capacity.contended}
-    outcomes: OutcomesByIndex = {}
-    new_shipments: list[NewShipment] = []
-    for index, (claim_request, booking) in requests.items():
-        if booking.address.zone in contended_zones:
-            outcomes[index] = LockTimeoutError.for_row(booking.address.zone)
-            continue
-        try:
-            slot = choose_slot(
-                booking.address.zone, booking.parcels, capacity.carrier_zones, capacity.remaining, capacity.days
-            )
-        except RejectedError as error:
-            outcomes[index] = rejection_result(error)
-            continue
-        capacity.allocate(slot.capacity_key, slot.parcels)
-        new_shipments.append(_build_shipment(claim_request, booking, slot))
-        outcomes[index] = _success_result(new_shipments[-1].shipment)
-    await unit.shipping.add_shipments(new_shipments)
-    return outcomes
-
-
-async def _lock_capacity(
-    unit: UnitOfWork,
-    requests: Sequence[tuple[BarrierClaimRequest, BookShipment]],
-    freed_keys: Collection[CapacityKey],
-    booking_window_days: int,
-) -> _LockedCapacity:
-    if not requests:
-        remaining, contended = await unit.shipping.lock_capacity(freed_keys)
-        return _LockedCapacity(remaining=dict(remaining), contended=contended)
-    carrier_zones = await unit.shipping.get_carrier_zones({booking.address.zone for _, booking in requests})
-    days = bookable_dates(min(booking.at for _, booking in requests).date(), booking_window_days)
-    match requests:
-        case [(BarrierClaimRequest(mode=ExecutionMode.PREPARE), booking)]:
-            return _LockedCapacity(
-                carrier_zones, days, *await _lock_until_free_slot(unit, booking, carrier_zones, days)
-            )
-        case _:
-            remaining, contended = await unit.shipping.lock_capacity(
-                capacity_keys(carrier_zones, days) | set(freed_keys)
-            )
-            return _LockedCapacity(carrier_zones, days, dict(remaining), contended)
-
-
-async def _lock_until_free_slot(
-    unit: UnitOfWork, booking: BookShipment, carrier_zones: Sequence[CarrierZoneCapacity], days: Sequence[date]
-) -> tuple[dict[CapacityKey, int], Collection[CapacityKey]]:
-    """Lock carrier capacity day by day, until a day has room for a shipment or is locked by another transaction.
-
-    A prepared transaction holds its locks until the coordinator decides, so it should lock as few days as possible.
-    """
-    remaining: dict[CapacityKey, int] = {}
-    for day in days:
-        free, contended = await unit.shipping.lock_capacity(capacity_keys(carrier_zones, [day]))
-        remaining |= free
-        if contended or find_slot_on_day(booking.address.zone, booking.parcels, carrier_zones, remaining, day):
-            return remaining, contended
-    return remaining, ()
-
-
-def _build_shipment(
-    claim_request: BarrierClaimRequest, booking: BookShipment, slot: CarrierCapacitySlot
-) -> NewShipment:
-    transaction_id = claim_request.key.transaction_id
-    shipment_id = derive_shipment_id(transaction_id)
-    label = f"{slot.carrier_id.upper()}-{slot.ship_date:%Y%m%d}-{shipment_id[-12:].upper()}"
-    address = msgspec.json.encode(booking.address).decode()
-    status = INITIAL_STATUS[claim_request.mode]
-    shipment = Shipment(shipment_id, transaction_id, slot, address, status, label, booking.at)
-    return NewShipment(shipment, booking.lease_ms if status is ShipmentStatus.HELD else None)
-
-
-def _success_result(shipment: Shipment) -> StoredResult[ShippingCommandResult]:
-    return StoredResult(
-        ShippingCommandResult(shipment.shipment_id, shipment.slot.carrier_id, shipment.slot.ship_date.isoformat())
-    )
-
-
-async def _dispatch_shipments(
-    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, DispatchShipment]]
-) -> OutcomesByIndex:
-    """Mark shipments as dispatched and publish their events. An unknown or unreleased shipment gets an error."""
-    return {index: await _dispatch_shipment(unit, effect) for index, (_, effect) in requests.items()}
-
-
-async def _dispatch_shipment(unit: UnitOfWork, effect: DispatchShipment) -> CommandOutcome:
-    shipment = await unit.shipping.lock_shipment(effect.shipment_id)
+@service.command()
+async def dispatch(tx: Transaction, request: Dispatch) -> None:
+    """Hand a confirmed order's shipment to its carrier."""
+    shipment = await tx.session.get(Shipment, request.shipment_id, with_for_update=True)
     if shipment is None:
-        return NotFoundError(f"there is no shipment {effect.shipment_id}")
-    if shipment.status not in {ShipmentStatus.RELEASED, ShipmentStatus.DISPATCHED}:
-        return ConflictError(
-            f"the shipment is {shipment.status}; its order must be confirmed first", code="not-released"
+        raise NotFoundError(f"there is no shipment {request.shipment_id}")
+    status = domain.status_after_dispatch(shipment.status)
+    if status != shipment.status:
+        shipment.status = status
+        event = to_message(ShipmentDispatched, shipment, order_id=shipment.transaction_id, at=tx.now)
+        tx.publish(SHIPMENTS, event, key=shipment.transaction_id)
+
+
+@service.command()
+async def create_carrier(tx: Transaction, carrier: shipping_pb2.Carrier) -> None:
+    """Create a carrier, or update its name and daily capacity. Existing bookings stay valid."""
+    capacities = sorted((item.zone, item.parcels_per_day) for item in carrier.zones)
+    domain.check_carrier(carrier.carrier_id, carrier.name, capacities)
+    await tx.session.execute(
+        insert(Carrier)
+        .values(carrier_id=carrier.carrier_id, name=carrier.name)
+        .on_conflict_do_update(index_elements=[Carrier.carrier_id], set_={"name": carrier.name})
+    )
+    for zone, parcels_per_day in capacities:
+        await tx.session.merge(CarrierZone(carrier_id=carrier.carrier_id, zone=zone, parcels_per_day=parcels_per_day))
+        await tx.session.execute(
+            update(CapacityDay)
+            .where(CapacityDay.carrier_id == carrier.carrier_id, CapacityDay.zone == zone)
+            .values(capacity=func.greatest(CapacityDay.booked, parcels_per_day))
         )
-    if shipment.status is ShipmentStatus.RELEASED:
-        await unit.shipping.dispatch(shipment, effect.at, effect.traceparent)
-    return _success_result(shipment)
-
-
-async def _create_carriers(
-    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, CreateCarrier]]
-) -> OutcomesByIndex:
-    outcomes: OutcomesByIndex = {}
-    for index, (_, effect) in requests.items():
-        await unit.shipping.create_carrier(effect.carrier_id, effect.name, effect.carrier_zones)
-        outcomes[index] = StoredResult(ShippingCommandResult(carrier_id=effect.carrier_id))
-    return outcomes

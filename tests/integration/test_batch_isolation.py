@@ -11,11 +11,9 @@ from order.domain import TCC, OrderLine, PlaceOrder
 from order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
 from payment.commands import BeginCharge, SettleCharge, build_charge_command
 from payment.domain import ChargeApproval
-from shipping.handlers import BOOK_SHIPMENT
 from tests.conftest import DatabaseFactory
 from tests.integration.order import harness as order_harness
 from tests.integration.payment import harness as payment_harness
-from tests.integration.shipping import harness
 from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 
 GOOD_ITEMS_PER_BATCH = 3
@@ -57,15 +55,6 @@ async def assert_poison_is_isolated(
 
 def claim_request(step: str, name: str) -> BarrierClaimRequest:
     return BarrierClaimRequest(BarrierKey(name, step, Operation.DO), b"")
-
-
-async def test_poison_item_does_not_fail_a_shipping_batch(make_database: DatabaseFactory) -> None:
-    async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
-        await assert_poison_is_isolated(
-            running.dispatcher.execute,
-            harness.cancel,
-            lambda name, error: PoisonItem(error, claim_request=claim_request(BOOK_SHIPMENT, name)),
-        )
 
 
 async def test_poison_item_does_not_fail_a_payment_batch(make_database: DatabaseFactory) -> None:

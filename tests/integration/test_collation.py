@@ -11,7 +11,6 @@ import pytest
 
 from dockyard.db.database import Database
 from dockyard.eventsourcing.projector import Projector
-from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.runtime.clock import SystemClock
 from dockyard.saga.postgres_log import PostgresSagaLog
 from inventory.main import service as inventory
@@ -20,7 +19,8 @@ from order.adapters import order_projection
 from order.adapters.admin_queries import PostgresAdminQueries
 from order.adapters.queries import PostgresOrderQueries
 from order.saga import INPUT_TYPES, SAGAS
-from shipping.adapters.queries import PostgresShippingQueries
+from shipping.main import service as shipping
+from shipping.queries import list_carriers
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
 from tests.running_service import run_service
@@ -116,12 +116,11 @@ async def test_products_are_paged_by_sku(make_database: DatabaseFactory) -> None
 
 
 async def test_carriers_are_paged_by_id(make_database: DatabaseFactory) -> None:
-    async with seeded_database(make_database, "shipping") as database:
-        queries = PostgresShippingQueries(database, PreparedTransactionStore(database, "shipping"))
+    async with run_service(shipping, await seed_database(make_database, "shipping")):
 
         async def carriers(after: str) -> tuple[list[str], str]:
-            result, next_token = await queries.list_carriers(after, PAGE_SIZE)
-            return [carrier_id for carrier_id, _, _ in result], next_token
+            result, next_token = await list_carriers(after, PAGE_SIZE)
+            return [carrier.carrier_id for carrier in result], next_token
 
         assert await fetch_all_pages(carriers) == sorted(IDS)
 

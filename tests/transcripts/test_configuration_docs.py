@@ -15,7 +15,7 @@ from dockyard.runtime.settings import ServiceSettings
 from order.config import OrderSettings
 from payment.config import PaymentSettings
 from psp.service import PspSettings
-from shipping.config import ShippingSettings
+from shipping.service import ShippingSettings
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/configuration.md"

@@ -104,6 +104,11 @@ def known_result(verdict: BarrierVerdict) -> StoredResult | DockyardError | None
             return None
 
 
+def is_unanswered(verdict: BarrierVerdict) -> bool:
+    """Return whether a command has claimed its key and has no stored result yet."""
+    return isinstance(verdict, FirstAttemptVerdict | EmptyCompensationVerdict | InProgressVerdict)
+
+
 async def record_outcomes(
     barrier: IdempotencyBarrier, outcomes: Sequence[tuple[BarrierKey, BarrierVerdict, Outcome]]
 ) -> None:
@@ -112,10 +117,6 @@ async def record_outcomes(
     The claim of a command that failed is deleted. If it stayed, two concurrent retries would both find it without a
     result, and both would apply the command.
     """
-    new = [
-        (key, outcome)
-        for key, verdict, outcome in outcomes
-        if isinstance(verdict, FirstAttemptVerdict | EmptyCompensationVerdict | InProgressVerdict)
-    ]
+    new = [(key, outcome) for key, verdict, outcome in outcomes if is_unanswered(verdict)]
     await barrier.store_results([(key, outcome.encode()) for key, outcome in new if isinstance(outcome, StoredResult)])
     await barrier.release([key for key, outcome in new if isinstance(outcome, Exception)])

@@ -85,9 +85,13 @@ KEY_HAS_NO_EFFECT = """
 
 def start_key_purge(context: ServiceContext) -> PurgeTask:
     """Add the task that deletes clients' idempotency keys after the retention period. Call it with `context.get`."""
+    return _start(context, "idempotency keys", key_purge_steps(context))
+
+
+def key_purge_steps(context: ServiceContext) -> PurgeSteps:
+    """Create the purge job for clients' idempotency keys."""
     days = context.settings.idempotency_key_retention_days
-    steps = idempotency_key_purge(context.database, days, KEY_HAS_NO_EFFECT, scan_once=True)
-    return _start(context, "idempotency keys", steps)
+    return idempotency_key_purge(context.database, days, KEY_HAS_NO_EFFECT, scan_once=True)
 
 
 def start_transaction_purge(context: ServiceContext) -> PurgeTask:

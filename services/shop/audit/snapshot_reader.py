@@ -88,7 +88,7 @@ EXISTING_PAYMENTS_SQL = "SELECT payment_id FROM payments WHERE payment_id = ANY(
 # pg_prepared_xacts ignores the snapshot and shows the current state. Dockyard's prepared transactions are named
 # dockyard/<service>/<transaction>. Any others belong to no order.
 PREPARED_TRANSACTIONS_SQL = """
-    SELECT gid, CASE WHEN gid LIKE 'dockyard/%/%' THEN substring(gid FROM '^dockyard/[^/]+/(.*)$') ELSE '' END
+    SELECT gid, CASE WHEN gid LIKE 'dockyard/%/%' THEN substring(gid FROM '^dockyard/[^/]+/([^ ]*)') ELSE '' END
                      COLLATE "C" AS transaction_id,
            extract(epoch FROM now() - prepared)::float8
       FROM pg_prepared_xacts WHERE database = current_database()

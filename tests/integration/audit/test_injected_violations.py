@@ -121,7 +121,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     ),
     "confirmed, shipping slot still held": (
         "shipping",
-        "UPDATE shipments SET status = 'held', lease_until = now()",
+        "UPDATE shipments SET status = 'held'",
         "G3 hold-not-released ord_1",
     ),
     "reserved stock exceeds the holds": (

@@ -323,7 +323,7 @@ class CoordinationHarness:
         for service, query in held.items():
             records = self.rows(service, query, order_id)
             expect(not records, f"{service} still has a hold for {order_id}: {records}")
-        prepared = self.rows("order", "SELECT gid FROM pg_prepared_xacts WHERE gid LIKE '%/' || $1", order_id)
+        prepared = self.rows("order", "SELECT gid FROM pg_prepared_xacts WHERE gid ~ ('/' || $1 || '( |$)')", order_id)
         expect(not prepared, f"still prepared: {prepared}")
 
     def _check_log_settled(self, coordination: str, order_id: str) -> None:

@@ -17,14 +17,11 @@ from payment import commands
 from payment import handlers as payment
 from payment.domain import PaymentStatus, new_payment
 from payment.entrypoints import events as payment_choreography
-from shipping import handlers as shipping
-from shipping.entrypoints import events as shipping_choreography
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import LEASE_MS, ParticipantHarness, code
 from tests.integration.payment import harness as payment_harness
-from tests.integration.shipping import harness
 
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
@@ -118,32 +115,6 @@ def checkout(order_id: str) -> events_pb2.Checkout:
 
 
 @asynccontextmanager
-async def open_shipping(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
-    async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
-        yield ParticipantTestAdapter(
-            harness=running,
-            valid_command=lambda transaction_id, mode, lease_ms: harness.book(
-                transaction_id, mode=mode, lease_ms=lease_ms
-            ),
-            rejected_command=lambda transaction_id, mode: harness.book(transaction_id, zone="AQ", mode=mode),
-            completion_command=shipping.build_completion_command,
-            empty_result=shipping.ShippingCommandResult(),
-            states={
-                "none": ActionEffectState.NONE,
-                "held": ActionEffectState.HELD,
-                "booked": ActionEffectState.APPLIED,
-                "released": ActionEffectState.APPLIED,
-                "cancelled": ActionEffectState.UNDONE,
-            },
-            status=running.status,
-            service_rules=shipping_choreography.RULES,
-            action_event=lambda order_id: events_pb2.PaymentCharged(checkout=checkout(order_id), payment_id="pay_1"),
-            compensation_event=lambda order_id: events_pb2.CheckoutAborted(order_id=order_id, code="cause"),
-        )
-        await running.booked_parcels()
-
-
-@asynccontextmanager
 async def open_payment(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     database = await make_database("payment", payment_harness.MIGRATIONS)
     async with payment_harness.open_payment(database, payment_harness.FakePaymentProvider()) as running:
@@ -179,4 +150,4 @@ async def open_payment(make_database: DatabaseFactory) -> AsyncIterator[Particip
         assert sum((await running.ledger()).values()) == 0
 
 
-PARTICIPANT_ADAPTERS: Sequence[Callable[[DatabaseFactory], Any]] = (open_payment, open_shipping)
+PARTICIPANT_ADAPTERS: Sequence[Callable[[DatabaseFactory], Any]] = (open_payment,)

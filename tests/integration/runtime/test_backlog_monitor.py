@@ -12,7 +12,6 @@ from dockyard.telemetry import metrics, names
 from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
 from order.adapters.backlog_queries import BACKLOG_QUERIES as ORDER
 from payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
-from shipping.adapters.queries import HOLDS as SHIPPING
 from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
 from tests.shop_system import migrations_of
@@ -61,12 +60,6 @@ CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int
         ),
         ServiceHealthMetrics({"holds": 70, "payments": 60, "prepared transactions": 0}),
         {"holds": 1, "payments": 1, "prepared transactions": 0},
-    ),
-    "shipping": (
-        (SHIPPING.backlog, PREPARED_TRANSACTIONS_BACKLOG),
-        (),
-        ServiceHealthMetrics({"holds": 0, "prepared transactions": 0}),
-        {"holds": 0},
     ),
 }
 

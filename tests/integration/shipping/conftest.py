@@ -1,12 +1,13 @@
 from collections.abc import AsyncIterator
 
-import pytest_asyncio
+import pytest
 
 from tests.conftest import DatabaseFactory
-from tests.integration.shipping.harness import MIGRATIONS, ShippingHarness, open_shipping
+from tests.integration.shipping.harness import open_shipping
+from tests.running_service import RunningService
 
 
-@pytest_asyncio.fixture
-async def shipping(make_database: DatabaseFactory) -> AsyncIterator[ShippingHarness]:
-    async with open_shipping(await make_database("shipping", MIGRATIONS)) as shipping:
-        yield shipping
+@pytest.fixture
+async def shipping(make_database: DatabaseFactory) -> AsyncIterator[RunningService]:
+    async with open_shipping(make_database) as running:
+        yield running

@@ -72,6 +72,6 @@ MUTANTS = (
         "libs/dockyard/participant/barrier.py",
         "return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()",
         "return EmptyCompensationVerdict()",
-        ("tests/integration/participant/test_retention.py::test_effect_can_be_compensated_once_after_the_purge",),
+        ("tests/integration/participant/test_retention.py::test_effect_is_compensated_once_after_the_purge",),
     ),
 )

@@ -22,8 +22,8 @@ MUTANTS = (
     Mutant(
         "a dispatched shipment is cancelled",
         "services/shipping/domain.py",
-        "ShipmentStatus.RELEASED: ShipmentStatus.CANCELLED,",
-        "ShipmentStatus.RELEASED: ShipmentStatus.CANCELLED, ShipmentStatus.DISPATCHED: ShipmentStatus.CANCELLED,",
+        "if status == ShipmentStatus.DISPATCHED:",
+        "if False:",
         ("tests/unit/shipping/test_domain.py::test_dispatched_shipment_cannot_be_cancelled",),
     ),
     Mutant(

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from dockyard.errors import DockyardError, RejectedError
+from dockyard.errors import DockyardError
 from dockyard.participant.barrier import (
     BarrierClaimRequest,
     BarrierKey,
@@ -28,8 +28,8 @@ from dockyard.participant.barrier import (
     do_key,
     evaluate_claim,
 )
-from dockyard.participant.stored_results import StoredResult, rejection_result, result_from_claim, should_store
-from shipping.domain import INITIAL_STATUS, ShipmentStatus, status_after
+from dockyard.participant.results import StoredResult, is_unanswered, known_result
+from shipping.domain import ShipmentStatus, status_after_confirm
 
 DONE, REJECTED, NO_RESPONSE = "done", "rejected", "no response"
 CHARGED, DECLINED, REFUNDED = "charged", "declined", "refunded"
@@ -37,9 +37,12 @@ LIVE = frozenset({ShipmentStatus.HELD, ShipmentStatus.BOOKED, ShipmentStatus.REL
 KEYS = {operation: BarrierKey("t1", "effect", operation) for operation in Operation}
 FINGERPRINT = b""
 
-_decode = msgspec.json.Decoder(StoredResult[bool]).decode
-SUCCESS: StoredResult[bool] = StoredResult(done=True)
-REJECTION: StoredResult[bool] = rejection_result(RejectedError("rejected"))
+SUCCESS, REJECTION = StoredResult(), StoredResult(code="rejected")
+INITIAL_STATUS = {
+    ExecutionMode.IMMEDIATE: ShipmentStatus.BOOKED,
+    ExecutionMode.RESERVE: ShipmentStatus.HELD,
+    ExecutionMode.PREPARE: ShipmentStatus.RELEASED,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +101,7 @@ class ParticipantState(NamedTuple):
 
 CommandDeliveryOutcome = tuple[ParticipantState, str]
 """A pair of a modelled service's state after a command and the response that the caller receives."""
-CommandWorkOutcome = tuple[ParticipantState, StoredResult[bool] | None]
+CommandWorkOutcome = tuple[ParticipantState, StoredResult | None]
 """A pair of a modelled service's state after a command's work and its result, which is None if interrupted."""
 
 
@@ -127,7 +130,7 @@ def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[C
         return [(state, DONE)]
     claim, _ = _claim(state, Operation.DO, ExecutionMode.PREPARE, behaviour)
     results = _execute(state, Operation.DO, ExecutionMode.PREPARE, behaviour)
-    if result_from_claim(claim, _decode, SUCCESS) is not None:
+    if known_result(claim) is not None:
         return results
     return [
         (_committed_part(state, after)._replace(prepared=after), DONE) if response == DONE else (after, response)
@@ -166,7 +169,7 @@ def _execute(
 ) -> list[CommandDeliveryOutcome]:
     """Return the possible (state, response) pairs after a modelled service deduplicates and runs a command."""
     claim, claimed = _claim(state, operation, mode, behaviour)
-    known = result_from_claim(claim, _decode, SUCCESS)
+    known = known_result(claim)
     if known is not None:
         return [_store_result(state, claimed, claim, operation, known)]
     work_results = (
@@ -198,14 +201,14 @@ def _store_result(
     after: ParticipantState,
     claim: BarrierVerdict,
     operation: Operation,
-    result: StoredResult[bool] | DockyardError,
+    result: StoredResult | DockyardError,
 ) -> CommandDeliveryOutcome:
-    response = DONE if isinstance(result, StoredResult) and result.done else REJECTED
-    if not should_store(claim, result):
+    response = DONE if isinstance(result, StoredResult) and not result.code else REJECTED
+    if not (is_unanswered(claim) and isinstance(result, StoredResult)):
         return before, response
     key = KEYS[operation]
     row = after.row(key) or BarrierRow(FINGERPRINT, None, operation)
-    return after.with_row(key, replace(row, result=msgspec.json.encode(result))), response
+    return after.with_row(key, replace(row, result=result.encode())), response
 
 
 def _local_work(state: ParticipantState, operation: Operation, mode: ExecutionMode) -> Iterator[CommandWorkOutcome]:
@@ -219,7 +222,7 @@ def _local_work(state: ParticipantState, operation: Operation, mode: ExecutionMo
         case Operation.UNDO:
             yield (
                 state._replace(
-                    status=status_after(state.status, Operation.UNDO),
+                    status=ShipmentStatus.CANCELLED,
                     compensated_count=state.compensated_count + (state.status in LIVE),
                 ),
                 SUCCESS,
@@ -227,10 +230,9 @@ def _local_work(state: ParticipantState, operation: Operation, mode: ExecutionMo
 
 
 def _confirm(state: ParticipantState) -> CommandWorkOutcome:
-    try:
-        return state._replace(status=status_after(state.status, Operation.CONFIRM)), SUCCESS
-    except RejectedError as rejection:
-        return state, rejection_result(rejection)
+    if state.status is None:
+        return state, REJECTION
+    return state._replace(status=status_after_confirm(state.status)), SUCCESS
 
 
 def _provider_work(state: ParticipantState, operation: Operation, mode: ExecutionMode) -> Iterator[CommandWorkOutcome]:

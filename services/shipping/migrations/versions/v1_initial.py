@@ -43,14 +43,9 @@ SHIPPING_DDL = (
         address jsonb NOT NULL,
         status text COLLATE "C" NOT NULL CHECK (status IN ('held', 'booked', 'released', 'dispatched', 'cancelled')),
         label text COLLATE "C" NOT NULL,
-        booked_at timestamptz NOT NULL,
-        lease_until timestamptz,
-        CONSTRAINT shipments_held_until CHECK ((status = 'held') = (lease_until IS NOT NULL))
+        booked_at timestamptz NOT NULL
     ) WITH (fillfactor = 85)
     """,
-    # Only a hold has a lease, so this index need not refer to the status, and a change of status alone can be a
-    # heap-only update.
-    "CREATE INDEX shipments_held ON shipments (lease_until) WHERE lease_until IS NOT NULL",
 )
 
 

@@ -1,0 +1,167 @@
+"""The REST API of the shipping service."""
+
+from datetime import date, datetime
+from typing import Annotated
+
+from fastapi import APIRouter, Query
+from pydantic import Field
+
+from dockyard.grpc import to_message
+from dockyard.http import (
+    PAGE_SIZE,
+    PAGE_SIZE_MAX,
+    IdempotencyKey,
+    PageToken,
+    RequestBody,
+    ResponseBody,
+    StrictJsonRoute,
+)
+from dockyard.validation import TRANSACTION_ID
+from shipping import handlers, queries
+from shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, ZONES_MAX, ShipmentStatus
+from shop.fields import ID, POSTCODE, TEXT, ZONE
+from shop.shipping.v1 import shipping_pb2
+
+router = APIRouter(prefix="/v1", tags=["shipping"], route_class=StrictJsonRoute)
+
+Zone = Annotated[
+    str,
+    ZONE,
+    Field(
+        description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.", examples=["DE"]
+    ),
+]
+ShipmentId = Annotated[
+    str,
+    ID,
+    Field(
+        description="Replace the example with the `shipment_id` of a booking.",
+        examples=["shp_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+TransactionId = Annotated[
+    str,
+    TRANSACTION_ID,
+    Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
+]
+
+
+class ZoneCapacityIn(RequestBody):
+    zone: Zone
+    parcels_per_day: int = Field(
+        ge=0, le=PARCELS_PER_DAY_MAX, description="The daily capacity for this country.", examples=[100]
+    )
+
+
+class CarrierIn(RequestBody):
+    carrier_id: Annotated[str, ID, Field(description="A unique id of your choice.", examples=["puffin-parcels"])]
+    name: Annotated[str, TEXT, Field(description="The display name.", examples=["Puffin Parcels"])]
+    zones: list[ZoneCapacityIn] = Field(
+        min_length=1, max_length=ZONES_MAX, description="The countries that the carrier serves."
+    )
+
+
+class ZoneCapacityOut(ResponseBody):
+    zone: str
+    parcels_per_day: int
+
+
+class CarrierOut(ResponseBody):
+    carrier_id: str
+    name: str
+    zones: list[ZoneCapacityOut]
+
+
+class CarrierPageOut(ResponseBody):
+    carriers: list[CarrierOut]
+    next_page_token: str
+
+
+class AddressIn(RequestBody):
+    name: Annotated[str, TEXT, Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[str, TEXT, Field(description="Street and house number.", examples=["Quay 1"])]
+    city: Annotated[str, TEXT, Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, POSTCODE, Field(description="Postal code.", examples=["20457"])]
+    zone: Zone
+
+
+class BookingIn(RequestBody):
+    """Request body with a shipment to book for one transaction."""
+
+    transaction_id: TransactionId | None = Field(
+        default=None,
+        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        examples=["example-1"],
+    )
+    address: AddressIn = Field(description="The delivery address.")
+    parcels: int = Field(default=1, ge=1, le=PARCELS_MAX, description="The number of parcels.")
+
+
+class ShipmentOut(ResponseBody):
+    shipment_id: str
+    transaction_id: str
+    carrier_id: str
+    zone: str
+    ship_date: date
+    parcels: int
+    status: ShipmentStatus
+    label: str
+    booked_at: datetime
+
+
+class BookingCancellationOut(ResponseBody):
+    transaction_id: str
+    shipment_id: str
+
+
+@router.post("/carriers", status_code=201)
+async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
+    """Create a carrier, or update its name and its daily parcel capacity in each destination zone listed."""
+    await handlers.create_carrier(to_message(shipping_pb2.Carrier, body), key=key)
+    return CarrierOut.model_validate(body)
+
+
+@router.get("/carriers")
+async def list_carriers(
+    page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = PAGE_SIZE, page_token: PageToken = ""
+) -> CarrierPageOut:
+    """List the carriers with their zones and daily capacity."""
+    carriers, next_page_token = await queries.list_carriers(page_token, page_size)
+    return CarrierPageOut(carriers=CarrierOut.from_objects(carriers), next_page_token=next_page_token)
+
+
+@router.post("/shipments", status_code=201)
+async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
+    """Book a shipment on the earliest day on which a carrier has capacity for the address's zone."""
+    request = to_message(shipping_pb2.BookShipment, body)
+    booking = await handlers.book(request, transaction_id=body.transaction_id, key=key)
+    return await get_shipment(booking.shipment_id)
+
+
+@router.get("/shipments/{shipment_id}")
+async def get_shipment(shipment_id: ShipmentId) -> ShipmentOut:
+    """Get a shipment by its id."""
+    return ShipmentOut.model_validate(await queries.get_shipment(shipment_id))
+
+
+@router.post("/shipments/{shipment_id}/dispatch")
+async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> ShipmentOut:
+    """Hand a shipment over to its carrier. Its order must be confirmed first."""
+    await handlers.dispatch(handlers.Dispatch(shipment_id), key=key)
+    return await get_shipment(shipment_id)
+
+
+@router.post("/bookings/{transaction_id:path}/cancel")
+async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> BookingCancellationOut:
+    """Cancel a transaction's shipment and free its carrier capacity.
+
+    If the transaction has not booked a shipment yet, a later booking for it is rejected.
+    """
+    booking = await handlers.book.undo(transaction_id, key=key)
+    return BookingCancellationOut(transaction_id=transaction_id, shipment_id=booking.shipment_id if booking else "")
+
+
+@router.get("/transactions/{transaction_id:path}/shipment")
+async def get_transaction_shipment(transaction_id: TransactionId) -> ShipmentOut:
+    """Get the shipment that was booked for a transaction, such as an order."""
+    return ShipmentOut.model_validate(await queries.get_transaction_shipment(transaction_id))
