@@ -1,240 +1,114 @@
-"""Assembly of an order's timeline from its events, its saga or choreography log, and audit trails."""
+"""The order service's own part of an order's timeline: its events, and the progress of a checkout without a saga.
+
+The framework adds the saga logs and the participants' audit trails.
+"""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
-from dockyard.saga import timeline
-from dockyard.saga.log import StoredSaga
-from dockyard.saga.state_machine import fold
-from order.choreography import COMPENSATION_EVENTS, CONSUMED_EVENTS, ChoreographyStage
-from order.domain import (
-    ABANDONED_AFTER_SECONDS,
-    EVENT_NAMES,
-    NAIVE,
-    CancelRejected,
-    CancelRequested,
-    CheckoutAborted,
-    Order,
-    OrderCancelled,
-    OrderConfirmed,
-    OrderEvent,
-    OrderPlaced,
-    OrderRejected,
-    OrderShipped,
-    OrderStatus,
-)
-from order.read_ports import OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
-from order.saga import SAGAS
+from dockyard.eventsourcing import RecordedEvent
+from dockyard.saga import Timeline, TimelineEntry, TimelineEntryKind
+from dockyard.telemetry import parse_trace_id
+from order import domain
+from order.choreography_store import ChoreographyStage
+from order.domain import ABANDONED_AFTER_SECONDS, NAIVE, Order
+from order.models import Choreography, ChoreographyLogEntry
 
-FULFILLED_STATUSES = frozenset({OrderStatus.CONFIRMED, OrderStatus.SHIPPED})
-# These entries carry the time of the query, not the time of an event.
-PLACEHOLDER_KINDS = frozenset({TimelineEntryKind.UNAVAILABLE, TimelineEntryKind.PURGED})
+NAIVE_ABANDONED = "the naive checkout stopped without a decision and will not resume"
+# After any other event, a choreography is compensating.
+FORWARD_EVENTS = frozenset({"", "StockDeducted", "PaymentCharged", "ShipmentBooked"})
 
 
-@dataclass(frozen=True, slots=True)
-class TimestampedOrderEvent:
-    """An order event with the time at which it was recorded."""
-
-    at: datetime
-    event: OrderEvent
-
-
-@dataclass(frozen=True, slots=True)
-class ChoreographyLogEntry:
-    """A log entry of a choreographed checkout: a consumed event, or the parking of the checkout."""
-
-    at: datetime
-    event: str
-    detail: str
-
-
-@dataclass(frozen=True, slots=True)
-class ChoreographyState:
-    """The stored stage, last progress and log of a choreographed checkout."""
-
-    stage: ChoreographyStage
-    last_event: str
-    last_progress_at: datetime
-    parked_reason: str
-    messages: Sequence[ChoreographyLogEntry] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class LocalTimelineData:
-    """The order service's own data for an order's timeline: its events and its saga or choreography records.
-
-    `trace_id` identifies the request that placed the order.
-    """
-
-    order: Order
-    trace_id: str
-    events: Sequence[TimestampedOrderEvent]
-    sagas: Sequence[StoredSaga] = ()
-    choreography: ChoreographyState | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class CheckoutProgress:
-    """The state of a checkout or cancellation and, if it is unfinished, what it is waiting for and since when."""
-
+class _Progress(NamedTuple):
     state: str
     waits_for: str = ""
     since: datetime | None = None
 
 
-def build_timeline(facts: LocalTimelineData, trails: Sequence[ParticipantTimeline], now: datetime) -> OrderTimeline:
-    """Merge an order's events, coordination log and participant histories into one timeline, oldest first."""
-    entries = [_event_entry(event) for event in facts.events]
-    entries += [entry for saga in facts.sagas for entry in _saga_log_entries(saga)]
-    if facts.choreography is not None:
-        entries += [
-            *_published_entries(facts.events),
-            *(_consumed_entry(message) for message in facts.choreography.messages),
-        ]
-    if _is_purged(facts):
-        entries.append(purged_placeholder(now, "order"))
-    entries += [entry for trail in trails for entry in trail.entries]
-    entries.sort(key=lambda entry: entry.at)
-    holds = sorted((hold for trail in trails for hold in trail.holds), key=lambda hold: hold.since)
-    progress = _get_progress(facts, entries, now)
-    return OrderTimeline(
-        order_id=facts.order.order_id,
-        trace_id=facts.trace_id,
-        coordination=facts.order.coordination,
+def build_timeline(
+    order: Order,
+    events: Sequence[RecordedEvent],
+    now: datetime,
+    *,
+    has_saga: bool = False,
+    choreography: Choreography | None = None,
+    messages: Sequence[ChoreographyLogEntry] = (),
+) -> Timeline:
+    """Return an order's events and messages as a timeline, with a placeholder if its checkout has been purged."""
+    entries = [TimelineEntry(event.recorded_at, "order", event.type, detail=_describe(event.data)) for event in events]
+    if choreography is not None:
+        entries += [*_published_entries(events), *map(_consumed_entry, messages)]
+    was_recorded = order.coordination != NAIVE and not _was_rejected_at_once(order, events)
+    is_purged = order.is_decided and was_recorded and not has_saga and choreography is None
+    if is_purged:
+        entries.append(TimelineEntry(now, "order", "records purged", kind=TimelineEntryKind.PURGED))
+    progress = _choreography_progress(choreography, order) if choreography else _order_progress(order, events, now)
+    return Timeline(
+        transaction_id=order.id,
+        trace_id=parse_trace_id(events[0].traceparent),
+        kind=order.coordination,
         state=progress.state,
         waits_for=progress.waits_for,
         waits_since=progress.since,
         entries=tuple(entries),
-        holds=tuple(holds),
     )
 
 
-def purged_placeholder(now: datetime, service: str) -> TimelineEntry:
-    """Return the placeholder that an order's timeline shows for a service's records that retention has deleted."""
-    return TimelineEntry(now, service, "records purged", kind=TimelineEntryKind.PURGED)
+def describe_next_event(choreography: Choreography) -> str:
+    """Describe the event that an unfinished choreography is waiting for."""
+    last_event = choreography.last_event
+    return f"the next event after {last_event}" if last_event else "the first participant event"
 
 
-def _is_purged(facts: LocalTimelineData) -> bool:
-    """Return True if the order had a checkout saga or choreography whose records have been purged."""
-    placed, *later = facts.events
-    was_rejected_immediately = bool(later) and isinstance(later[0].event, OrderRejected) and later[0].at == placed.at
-    has_record = facts.choreography is not None or any(
-        saga.instance.saga_id == facts.order.order_id for saga in facts.sagas
-    )
-    return (
-        facts.order.is_decided and facts.order.coordination != NAIVE and not was_rejected_immediately and not has_record
-    )
+def _was_rejected_at_once(order: Order, events: Sequence[RecordedEvent]) -> bool:
+    return any(isinstance(event.data, domain.OrderRejected) and event.data.at == order.placed_at for event in events)
 
 
-def _get_progress(facts: LocalTimelineData, entries: Sequence[TimelineEntry], now: datetime) -> CheckoutProgress:
-    """Return the progress of the order's newest saga, which may be a cancellation, or else of its checkout."""
-    if facts.sagas:
-        return _saga_progress(facts.sagas[-1])
-    if facts.choreography is not None:
-        return _choreography_progress(facts.choreography, facts.order)
-    if facts.order.coordination == NAIVE:
-        last_progress_at = max(entry.at for entry in entries if entry.kind not in PLACEHOLDER_KINDS)
-        return _naive_progress(facts.order, last_progress_at, now)
-    # The order was rejected when it was placed, or its checkout records have been purged.
-    return CheckoutProgress(
-        "ended" if _is_purged(facts) and facts.order.status not in FULFILLED_STATUSES else "completed"
-    )
+def _choreography_progress(choreography: Choreography, order: Order) -> _Progress:
+    since = choreography.last_progress_at
+    if choreography.status == ChoreographyStage.ENDED:
+        return _Progress("completed" if order.is_fulfilled else "compensated")
+    if choreography.status == ChoreographyStage.PARKED:
+        return _Progress("parked", f"an operator: {choreography.parked_reason}", since)
+    is_forward = choreography.status == ChoreographyStage.RUNNING and choreography.last_event in FORWARD_EVENTS
+    return _Progress("running" if is_forward else "compensating", describe_next_event(choreography), since)
 
 
-def _saga_progress(saga: StoredSaga) -> CheckoutProgress:
-    state, awaited = (
-        timeline.describe_state(fold(record.entry for record in saga.records)),
-        timeline.describe_wait(SAGAS[saga.instance.saga], saga.records),
-    )
-    if not awaited:
-        return CheckoutProgress(state)
-    return CheckoutProgress(state, awaited, saga.records[-1].at if saga.records else saga.instance.started_at)
-
-
-def _choreography_progress(choreography: ChoreographyState, order: Order) -> CheckoutProgress:
-    last_event, since = choreography.last_event, choreography.last_progress_at
-    match choreography.stage:
-        case ChoreographyStage.ENDED:
-            return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "compensated")
-        case ChoreographyStage.PARKED:
-            return CheckoutProgress("parked", f"an operator: {choreography.parked_reason}", since)
-        case stage:
-            is_compensating = stage is ChoreographyStage.ABORTED or last_event in COMPENSATION_EVENTS
-            waits_for = f"the next event after {last_event}" if last_event else "the first participant event"
-            return CheckoutProgress("compensating" if is_compensating else "running", waits_for, since)
-
-
-def _naive_progress(order: Order, last_progress_at: datetime, now: datetime) -> CheckoutProgress:
-    """Infer the progress of a naive checkout, which has no log, from its order and the time of its last activity.
-
-    After a long inactivity, an unfinished checkout counts as parked for an operator.
-    """
+def _order_progress(order: Order, events: Sequence[RecordedEvent], now: datetime) -> _Progress:
+    """Infer the progress of a checkout that has no log from its order alone."""
     if order.is_decided:
-        return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "ended")
-    if now - last_progress_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):
-        return CheckoutProgress("running", "a participant's response", last_progress_at)
-    return CheckoutProgress(
-        "parked", "an operator: the naive checkout stopped without a decision and will not resume", last_progress_at
-    )
+        return _Progress("completed" if order.is_fulfilled or _was_rejected_at_once(order, events) else "ended")
+    if now - order.updated_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):
+        return _Progress("running", "a participant's response", order.updated_at)
+    return _Progress("parked", f"an operator: {NAIVE_ABANDONED}", order.updated_at)
 
 
-def _event_entry(timed: TimestampedOrderEvent) -> TimelineEntry:
-    return TimelineEntry(
-        timed.at,
-        "order",
-        EVENT_NAMES[type(timed.event)],
-        detail=_event_detail(timed.event),
-        kind=TimelineEntryKind.EVENT,
-    )
-
-
-def _event_detail(event: OrderEvent) -> str:
+def _describe(event: object) -> str:
     match event:
-        case OrderRejected(reason=code, message=message) | CheckoutAborted(code=code, message=message):
+        case (
+            domain.OrderRejected(reason=code, message=message)
+            | domain.CheckoutAborted(code=code, message=message)
+            | domain.CancelRejected(code=code, message=message)
+        ):
             return f"{code}: {message}" if message else code
-        case CancelRequested(reason=reason) | CancelRejected(reason=reason) | OrderCancelled(reason=reason):
+        case domain.CancelRequested(reason=reason) | domain.OrderCancelled(reason=reason):
             return reason
-        case OrderShipped(shipment_id=shipment_id):
+        case domain.OrderShipped(shipment_id=shipment_id):
             return shipment_id
         case _:
             return ""
 
 
-def _saga_log_entries(saga: StoredSaga) -> list[TimelineEntry]:
-    services = _participants_by_step(saga)
-    return [
-        TimelineEntry(
-            event.at,
-            services.get(event.step, "order"),
-            event.description,
-            event.step,
-            event.attempt,
-            event.detail,
-            TimelineEntryKind.LOG,
-        )
-        for event in timeline.to_events(saga.records)
-    ]
-
-
-def _participants_by_step(saga: StoredSaga) -> dict[str, str]:
-    """Map each step name of a saga to the participant that executes the step."""
-    steps = SAGAS[saga.instance.saga].steps
-    return {step.name: step.do("", saga.instance.input, {}).participant for step in steps}
+def _published_entries(events: Sequence[RecordedEvent]) -> Iterator[TimelineEntry]:
+    """Yield an entry for each message that the order published during its choreographed checkout."""
+    for event in events:
+        if not isinstance(event.data, domain.OrderPlaced | domain.CheckoutAborted | domain.CancelRequested):
+            return
+        name = "OrderPlaced" if isinstance(event.data, domain.OrderPlaced) else "CheckoutAborted"
+        yield TimelineEntry(event.recorded_at, "order", f"published {name}", kind=TimelineEntryKind.MESSAGE)
 
 
 def _consumed_entry(message: ChoreographyLogEntry) -> TimelineEntry:
-    """Convert a choreography log entry to a timeline entry, described as "received <event>" or "parked"."""
-    description = f"received {message.event}" if message.event in CONSUMED_EVENTS else message.event.lower()
+    description = "parked" if message.event == "Parked" else f"received {message.event}"
     return TimelineEntry(message.at, "order", description, detail=message.detail, kind=TimelineEntryKind.MESSAGE)
-
-
-def _published_entries(events: Sequence[TimestampedOrderEvent]) -> Iterator[TimelineEntry]:
-    """Yield a timeline entry for each event that the order published during its choreographed checkout."""
-    for timed in events:
-        event = timed.event
-        if isinstance(event, OrderConfirmed | OrderRejected | OrderCancelled):
-            return
-        if isinstance(event, OrderPlaced | CheckoutAborted | CancelRequested):
-            name = EVENT_NAMES[OrderPlaced if isinstance(event, OrderPlaced) else CheckoutAborted]
-            yield TimelineEntry(timed.at, "order", f"published {name}", kind=TimelineEntryKind.MESSAGE)

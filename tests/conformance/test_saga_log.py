@@ -75,12 +75,6 @@ DISCONNECT_AT_COMMIT = (
 )
 
 
-@dataclass(frozen=True)
-class SampleSagaInput:
-    order_id: str
-    records: tuple[str, ...] = ()
-
-
 @dataclass
 class SagaLogUnderTest:
     """A saga log under test, with a function that inserts new sagas into it."""
@@ -116,7 +110,7 @@ async def backend(request: pytest.FixtureRequest, make_database: MakeDatabase) -
         yield SagaLogUnderTest(memory, start)
         return
     async with _postgres(make_database) as opened:
-        yield SagaLogUnderTest(PostgresSagaLog(opened, {"checkout": SampleSagaInput}), _make_starter(opened))
+        yield SagaLogUnderTest(PostgresSagaLog(opened), _make_starter(opened))
 
 
 def _make_starter(database: Database) -> Callable[[Sequence[SagaInstance]], Awaitable[None]]:
@@ -132,7 +126,7 @@ def instance(saga_id: str = "o1", owner_token: int = 0) -> SagaInstance:
         saga_id,
         "checkout",
         3,
-        SampleSagaInput(saga_id, ("lamp", "chair")),
+        {"id": saga_id, "skus": ["lamp", "chair"]},
         "00-trace-01",
         NOON,
         owner_token=owner_token,
@@ -319,21 +313,14 @@ async def test_takeover_fences_off_the_previous_owner(backend: SagaLogUnderTest)
     assert (len(stored["o1"].records), stored["o1"].status) == (4, COMPENSATING)
 
 
-@pytest.mark.parametrize(
-    "change",
-    [
-        "UPDATE sagas SET saga = 'return' WHERE saga_id = 'o1'",
-        """UPDATE sagas SET input = '{"parcel": 7}' WHERE saga_id = 'o1'""",
-        """UPDATE saga_log SET entry = '{"type": "Teleported"}' WHERE saga_id = 'o1'""",
-    ],
-    ids=["unknown saga", "invalid input", "unknown entry type"],
-)
-async def test_undecodable_saga_does_not_prevent_loading_the_others(database: Database, change: str) -> None:
+async def test_undecodable_saga_does_not_prevent_loading_the_others(database: Database) -> None:
     await _make_starter(database)([instance("o1"), instance("o2")])
-    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
+    log = PostgresSagaLog(database)
     await log.write([log_append("o1", Started()), log_append("o2", Started())])
     async with database.transaction() as connection:
-        await connection.execute(text(change.replace(":", r"\:")))
+        await connection.execute(
+            text("UPDATE saga_log SET entry = jsonb_build_object('type', 'New') WHERE saga_id = 'o1'")
+        )
     assert list(await log.load(["o1", "o2"])) == ["o2"]
 
 
@@ -359,7 +346,7 @@ async def test_resumed_saga_has_no_owner(backend: SagaLogUnderTest) -> None:
 
 
 async def test_a_forced_end_has_an_outcome(database: Database) -> None:
-    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
+    log = PostgresSagaLog(database)
     await _make_starter(database)([instance()])
     await log.write([log_append("o1", Started(), Parked("stuck"), ForceClosed("ops", "cannot be fixed"))])
     async with database.read() as connection:
@@ -372,7 +359,7 @@ async def test_concurrent_writers_do_not_deadlock(database: Database) -> None:
 
     A third transaction blocks both writers in the middle.
     """
-    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
+    log = PostgresSagaLog(database)
     names = [f"o{number:02}" for number in range(50)]
     await _make_starter(database)([instance(name) for name in names])
     mine = [log_append(name, Started(), TakenOver("mine")) for name in names]
@@ -399,18 +386,18 @@ async def test_sagas_start_only_if_their_transaction_commits(database: Database)
 
     with pytest.raises(UnavailableError):
         await start_and_fail()
-    assert await PostgresSagaLog(database, {"checkout": SampleSagaInput}).load(["o1"]) == {}
+    assert await PostgresSagaLog(database).load(["o1"]) == {}
 
 
 async def test_starting_no_saga_is_allowed_and_starts_none(database: Database) -> None:
     await _make_starter(database)([instance("o1")])
     await _make_starter(database)([])
-    assert list(await PostgresSagaLog(database, {"checkout": SampleSagaInput}).list_unfinished("", 10)) == ["o1"]
+    assert list(await PostgresSagaLog(database).list_unfinished("", 10)) == ["o1"]
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:
     """Check that a saga log write raises `InDoubtError` if its connection drops during commit, and can be retried."""
-    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
+    log = PostgresSagaLog(database)
     await _make_starter(database)([instance("o1")])
     async with database.transaction() as connection:
         for statement in DISCONNECT_AT_COMMIT:

@@ -9,7 +9,7 @@ import pytest
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
-from order.adapters.backlog_queries import LAG_SECONDS_MAX, SLOW_SAGAS_TOLERATED
+from order.admission import LAG_SECONDS_MAX
 from shop.audit.runner import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
@@ -39,7 +39,7 @@ async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_
     private_shop.platform.kill("payment", signal.SIGSTOP)
     try:
         assert wait_until(is_backpressured, CLOCK, DRAIN_TIMEOUT_SECONDS)
-        assert LAG_SECONDS_MAX["checkouts"] <= int(responses[-1].headers["Retry-After"]) <= 60
+        assert LAG_SECONDS_MAX["stalled sagas"] <= int(responses[-1].headers["Retry-After"]) <= 60
         cancelled = private_shop.post("order", f"/v1/orders/{before['order_id']}/cancel")
         assert cancelled.status_code == 202, "backpressure must not apply to cancellations"
         trail = f"/v1/transactions/{before['order_id']}/trail"
@@ -50,7 +50,7 @@ async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_
         private_shop.platform.kill("payment", signal.SIGCONT)
 
     accepted = [response.json()["order_id"] for response in responses if response.status_code == 202]
-    assert len(accepted) > SLOW_SAGAS_TOLERATED, "a few slow sagas must not trigger backpressure"
+    assert len(accepted) > 50, "a few slow sagas must not trigger backpressure"
     private_shop.wait_for_status(before["order_id"], "cancelled")
     assert wait_until(lambda: private_shop.place().status_code == 201, CLOCK, DRAIN_TIMEOUT_SECONDS), (
         "orders must be accepted again after the backlog has drained"

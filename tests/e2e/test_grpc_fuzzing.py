@@ -8,12 +8,12 @@ from random import Random  # noqa: TID251  # seeded, so runs are reproducible
 import grpc
 import pytest
 
-from dockyard.v1 import coordination_pb2, messages_pb2
+from dockyard.v1 import coordination_pb2, messages_pb2, projections_pb2, transactions_pb2
 from dockyard_cli import HOST
 from dockyard_cli.grpc_reflection_client import ReflectionClient
 from dockyard_cli.local.platform import LocalPlatform
 from shop.inventory.v1 import inventory_pb2
-from shop.order.v1 import admin_pb2, order_pb2, products_pb2, projections_pb2
+from shop.order.v1 import order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
 from shop.shipping.v1 import shipping_pb2
 from tests.e2e.random_protobuf_messages import GARBAGE, random_message
@@ -21,14 +21,14 @@ from tests.e2e.random_protobuf_messages import GARBAGE, random_message
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_TIMEOUT_SECONDS = 30.0
 CONTRACTS = {
-    "order": (order_pb2, products_pb2, admin_pb2, projections_pb2, coordination_pb2, messages_pb2),
+    "order": (order_pb2, products_pb2, transactions_pb2, projections_pb2, coordination_pb2, messages_pb2),
     "inventory": (inventory_pb2, messages_pb2),
     "payment": (payment_pb2, messages_pb2),
     "shipping": (shipping_pb2, messages_pb2),
 }
 ADMIN_METHOD_PREFIXES = tuple(
     f"{service.full_name}/"
-    for contract in (admin_pb2, projections_pb2, messages_pb2)
+    for contract in (transactions_pb2, projections_pb2, messages_pb2)
     for service in contract.DESCRIPTOR.services_by_name.values()
 )
 # DEADLINE_EXCEEDED is allowed because a request can specify a long wait.

@@ -25,7 +25,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import pause, wait_until
 from dockyard_cli.local.ports import free_port
-from order.choreography import DEADLINE_SECONDS
+from order.service import CHOREOGRAPHY_DEADLINE_SECONDS
 from shop.service_names import PARTICIPANTS
 from tests.conftest import private_port_offset
 from tests.disk_full_helpers import fill_disk, small_disk
@@ -160,7 +160,8 @@ def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform
         wait_for_orders(traffic)
     assert faulty.pids() == before, "a service crashed because of the fault"
     assert_no_rejections(
-        traffic, "choreographed" if fault in BROKER_OUTAGES and FAULT_SECONDS > DEADLINE_SECONDS / 2 else ""
+        traffic,
+        "choreographed" if fault in BROKER_OUTAGES and FAULT_SECONDS > CHOREOGRAPHY_DEADLINE_SECONDS / 2 else "",
     )
     assert_consistent(faulty, traffic)
 

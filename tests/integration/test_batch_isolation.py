@@ -7,12 +7,9 @@ from typing import Any
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.runtime.batching import Batcher
-from order.domain import TCC, OrderLine, PlaceOrder
-from order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
 from payment.commands import BeginCharge, SettleCharge, build_charge_command
 from payment.domain import ChargeApproval
 from tests.conftest import DatabaseFactory
-from tests.integration.order import harness as order_harness
 from tests.integration.payment import harness as payment_harness
 from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 
@@ -72,21 +69,4 @@ async def test_poison_item_does_not_fail_a_payment_batch(make_database: Database
                 claim_request("charge", name).key, running.build_payment(name), ChargeApproval(f"ch_{name}")
             ),
             lambda name, error: PoisonItem(error, key=claim_request("charge", name).key),
-        )
-
-
-async def test_poison_item_does_not_fail_an_order_batch(make_database: DatabaseFactory) -> None:
-    def place_request(name: str) -> PlaceOrderRequest:
-        lines = (OrderLine("lamp", 1),)
-        command = PlaceOrder(name, "ada", lines, "tok_ok", order_harness.ADDRESS, TCC, order_harness.NOON)
-        return PlaceOrderRequest(command, name, b"", order_harness.TRACEPARENT)
-
-    async with order_harness.open_orders(await make_database("order", order_harness.MIGRATIONS)) as running:
-        batcher = Batcher("test", running.handlers.place, key=lambda request: request.key)
-        await assert_poison_is_isolated(batcher.submit, place_request, lambda name, error: PoisonItem(error, key=name))
-        await assert_poison_is_isolated(
-            running.command_batcher.submit,
-            lambda name: ConfirmOrder(name, order_harness.NOON),
-            # PostgreSQL cannot store a NUL character, and the error fails the whole statement.
-            lambda name, error: RequestOrderCancellation("0-0", "\0", name, b"", order_harness.NOON),
         )

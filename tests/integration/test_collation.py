@@ -7,25 +7,19 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 import asyncpg
+import httpx
 import pytest
 
 from dockyard.db.database import Database
-from dockyard.eventsourcing.projector import Projector
-from dockyard.runtime.clock import SystemClock
-from dockyard.saga.postgres_log import PostgresSagaLog
 from inventory.main import service as inventory
 from inventory.products import list_products
-from order.adapters import order_projection
-from order.adapters.admin_queries import PostgresAdminQueries
-from order.adapters.queries import PostgresOrderQueries
-from order.saga import INPUT_TYPES, SAGAS
 from shipping.main import service as shipping
 from shipping.queries import list_carriers
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
+from tests.integration.order.harness import open_orders
 from tests.running_service import run_service
 from tests.shop_system import migrations_of
-from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 # A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.
 IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")
@@ -75,34 +69,26 @@ async def fetch_all_pages(page: PageFetcher) -> list[str]:
 
 
 async def test_orders_are_paged_newest_first(make_database: DatabaseFactory) -> None:
-    async with seeded_database(make_database, "order") as database:
-        clock = SystemClock()
-        queries = PostgresOrderQueries(
-            database,
-            Projector(database, order_projection.PROJECTION_NAME, ["Order"], order_projection.apply_events, clock),
-            catch_up_timeout_seconds=WAIT_TIMEOUT_SECONDS,
-        )
+    url = await seed_database(make_database, "order")
+    async with (
+        open_orders(url) as orders,
+        httpx.AsyncClient(transport=httpx.ASGITransport(orders.service.app), base_url="http://t") as public,
+        httpx.AsyncClient(transport=httpx.ASGITransport(orders.service.admin_app), base_url="http://t") as admin,
+    ):
 
-        def orders(customer: str) -> PageFetcher:
-            async def page(before: str) -> tuple[list[str], str]:
-                result, _ = await queries.list_orders(customer, PAGE_SIZE, before)
-                return [order.order_id for order in result.orders], result.next_before
+        async def list_ids(client: httpx.AsyncClient, path: str, key: str, **filters: str) -> list[str]:
+            async def page(token: str) -> tuple[list[str], str]:
+                body = (await client.get(path, params={"page_size": PAGE_SIZE, "page_token": token, **filters})).json()
+                return [item[key] for item in body[path.rpartition("/")[2]]], body["next_page_token"]
 
-            return page
+            return await fetch_all_pages(page)
 
-        assert await fetch_all_pages(orders("")) == await fetch_all_pages(orders("ada")) == sorted(IDS, reverse=True)
-        reader = PostgresAdminQueries(database, SAGAS, PostgresSagaLog(database, INPUT_TYPES), queries, clock)
-
-        async def transactions(after: str) -> tuple[list[str], str]:
-            result = await reader.list_unfinished("", PAGE_SIZE, after)
-            return [item.transaction_id for item in result.transactions], result.next_after
-
-        async def actions(before: str) -> tuple[list[str], str]:
-            result = await reader.list_actions("", PAGE_SIZE, before)
-            return [item.action_id.replace("act", "ord") for item in result.actions], result.next_before
-
-        assert await fetch_all_pages(transactions) == sorted(IDS)
-        assert await fetch_all_pages(actions) == sorted(IDS, reverse=True)
+        newest_first = sorted(IDS, reverse=True)
+        assert await list_ids(public, "/v1/orders", "order_id") == newest_first
+        assert await list_ids(public, "/v1/orders", "order_id", customer="ada") == newest_first
+        assert await list_ids(admin, "/v1/transactions", "transaction_id") == sorted(IDS)
+        actions = await list_ids(admin, "/v1/transactions/actions", "action_id")
+        assert [action_id.replace("act", "ord") for action_id in actions] == newest_first
 
 
 async def test_products_are_paged_by_sku(make_database: DatabaseFactory) -> None:

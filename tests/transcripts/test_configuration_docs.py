@@ -12,7 +12,7 @@ from pathlib import Path
 from pydantic.fields import FieldInfo
 
 from dockyard.runtime.settings import ServiceSettings
-from order.config import OrderSettings
+from order.service import OrderSettings
 from payment.config import PaymentSettings
 from psp.service import PspSettings
 from shipping.service import ShippingSettings

@@ -7,7 +7,7 @@ from typing import get_args
 
 from dockyard.grpc.errors import STATUS_CODES, WIRE_NAMES
 from dockyard.saga.log_entries import AnyLogEntry
-from order.domain import EVENT_NAMES, OrderEvent
+from order.domain import OrderEvent
 
 
 def test_every_error_class_has_a_stable_wire_name() -> None:
@@ -48,8 +48,7 @@ def test_every_saga_log_entry_has_a_stable_tag() -> None:
 
 
 def test_every_order_event_has_a_stable_name() -> None:
-    assert EVENT_NAMES.keys() == set(get_args(OrderEvent))
-    assert list(EVENT_NAMES.values()) == [
+    assert [vars(event)["__event_schema__"].name for event in get_args(OrderEvent)] == [
         "OrderPlaced",
         "OrderConfirmed",
         "OrderRejected",

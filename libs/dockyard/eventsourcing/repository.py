@@ -1,8 +1,6 @@
 """Queries on the aggregates of one class, which are answered from the event store."""
 
-import asyncio
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -13,15 +11,12 @@ from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import load_aggregates, restore, to_recorded
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
-from dockyard.eventsourcing.watching import Watch, Watcher
+from dockyard.eventsourcing.watching import AggregateWatcher
 
 if TYPE_CHECKING:
     from dockyard.transaction import Transaction
 
 A = TypeVar("A", bound=Aggregate)
-
-# Limits the final read after a wait. If the database is slower, the caller gets the last known state.
-RELOAD_TIMEOUT_SECONDS = 1.0
 
 
 class Repository(Generic[A]):
@@ -72,18 +67,7 @@ class Repository(Generic[A]):
             NotFoundError: If the aggregate does not exist.
         """
         watcher = self._get_context().get(self._create_watcher)
-        with watcher.watch(aggregate_id) as watch:
-            if watch.latest is None:
-                watch.update(await self.get(aggregate_id))
-            assert watch.latest is not None
-            with suppress(TimeoutError):
-                async with asyncio.timeout(timeout_seconds):
-                    while not until(watch.latest) and not watcher.is_closed:
-                        watch.updated.clear()
-                        await watch.updated.wait()
-            if not until(watch.latest):
-                await self._reload(aggregate_id, watch)
-            return watch.latest
+        return await watcher.wait_for(aggregate_id, until, timeout_seconds)
 
     async def prefetch(self, tx: "Transaction", ids: Collection[str]) -> None:
         """Load many aggregates into a transaction with one query, so that `tx.load` needs none for them."""
@@ -103,16 +87,9 @@ class Repository(Generic[A]):
         listeners, watcher = context.get(tracking.Listeners), context.get(self._create_watcher)
         listeners.on_event[self._cls] = self._listeners
         listeners.on_commit.setdefault(self._cls, []).append(watcher.on_commit)
-        context.add_task(watcher.run)
-        context.on_shutdown(watcher.close)
 
-    def _create_watcher(self, context: ServiceContext) -> Watcher[A]:
-        return Watcher(context, self._cls)
-
-    async def _reload(self, aggregate_id: str, watch: Watch[A]) -> None:
-        with suppress(UnavailableError, TimeoutError):
-            async with asyncio.timeout(RELOAD_TIMEOUT_SECONDS):
-                watch.update(await self.get(aggregate_id))
+    def _create_watcher(self, context: ServiceContext) -> AggregateWatcher[A]:
+        return AggregateWatcher(context, self._cls, self.get)
 
     async def _get_as_of(self, aggregate_id: str, version: int | None, time: datetime | None) -> A:
         events = await self._load_events(aggregate_id)

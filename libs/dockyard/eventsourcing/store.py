@@ -125,9 +125,6 @@ SAVE_SNAPSHOTS = text(
        SET version = excluded.version, schema = excluded.schema, state = excluded.state
     """
 ).bindparams(*text_arrays("stream_ids", "states"), *integer_arrays("versions"))
-SELECT_VERSIONS = text(
-    "SELECT stream_id, version FROM event_streams WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type"
-).bindparams(*text_arrays("stream_ids"))
 
 # Selects the events between two positions, in order. `settled` must be a watermark read by an earlier statement.
 READ_BETWEEN = text(
@@ -263,11 +260,6 @@ class PostgresEventStore:
             "states": [snapshot.state for snapshot in snapshots.values()],
         }
         await self._connection.execute(SAVE_SNAPSHOTS, {"stream_type": stream_type, "schema": schema, **params})
-
-    async def get_versions(self, stream_type: str, stream_ids: Collection[str]) -> Mapping[str, int]:
-        """Return the current version of each stream that exists."""
-        params = {"stream_type": stream_type, "stream_ids": list(stream_ids)}
-        return {row[0]: row[1] for row in await self._connection.execute(SELECT_VERSIONS, params)}
 
     async def read_after(self, position: int, limit: int) -> EventPage:
         """Read up to `limit` events after an event store position, stopping before any possibly uncommitted one."""

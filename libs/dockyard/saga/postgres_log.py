@@ -153,8 +153,6 @@ SELECT_RECORDS = text(
 ).bindparams(*text_arrays("saga_ids"))
 
 _decode_entry = msgspec.json.Decoder(AnyLogEntry).decode
-# Raised when decoding a saga or entry type that this process does not know. A newer release may have written it.
-DECODE_ERRORS = (LookupError, msgspec.MsgspecError)
 
 log = get_logger(__name__)
 
@@ -263,16 +261,10 @@ async def _resolve_resumed_statuses(
 
 
 class PostgresSagaLog:
-    """A saga log stored in PostgreSQL.
+    """A saga log stored in PostgreSQL, in the tables of `SAGA_DDL`."""
 
-    Args:
-        database: The database with the tables of `SAGA_DDL`.
-        input_types: The type to decode each saga's input into, by the name of the saga's definition.
-    """
-
-    def __init__(self, database: Database, input_types: Mapping[str, type] | None = None) -> None:
+    def __init__(self, database: Database) -> None:
         self._database = database
-        self._input_types = input_types
         self._unreadable: set[tuple[str, int]] = set()
 
     async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
@@ -313,7 +305,7 @@ class PostgresSagaLog:
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in records]
             return StoredSaga(self._decode_instance(*row), row.status, decoded)
-        except DECODE_ERRORS:
+        except msgspec.MsgspecError:  # A newer release may have written an entry type that this one does not know.
             if (row.saga, row.version) not in self._unreadable:
                 self._unreadable.add((row.saga, row.version))
                 log.exception("saga log cannot decode a saga", extra={"saga_id": row.saga_id, "saga": row.saga})
@@ -322,5 +314,5 @@ class PostgresSagaLog:
     def _decode_instance(
         self, saga_id: str, saga: str, version: int, _: str, body: str, traceparent: str, at: Any, owner_token: int
     ) -> SagaInstance:
-        saga_input: Any = msgspec.json.decode(body, type=self._input_types[saga] if self._input_types else Any)
+        saga_input = msgspec.json.decode(body)
         return SagaInstance(saga_id, saga, version, saga_input, traceparent, at, owner_token=owner_token)

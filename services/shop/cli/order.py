@@ -119,7 +119,7 @@ def cancel(
         last = request_json(base_url, "GET", f"{_order_path(order_id)}/history")["events"][-1]
         if last["type"] == "CancelRejected":
             raise RejectedError(
-                f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['reason']}",
+                f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['code']}",
                 code="cancel-rejected",
             )
     print_result(order, as_json, lambda: _order_table([order]))

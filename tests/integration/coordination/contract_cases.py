@@ -12,16 +12,17 @@ from typing import Any
 
 import grpc
 
+from dockyard import Action
 from dockyard.choreography.event_mapping import EVENT_TYPE_PREFIX
 from dockyard.errors import RequestInProgressError
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.runtime.clock import IdGenerator, SystemClock
-from dockyard.saga.remote_action import RemoteAction
 from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.polling import wait_until
 from order.domain import Address, OrderLine
-from order.saga import REMOTE_ACTIONS, CheckoutSagaInput
+from order.saga import CheckoutInput
+from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.money import Money
@@ -157,7 +158,7 @@ def _resend_commands(
     final_operation = (
         UNDO if not confirmed else CONFIRM if EXECUTION_MODES[coordination] is not ExecutionMode.IMMEDIATE else None
     )
-    for effect in REMOTE_ACTIONS:
+    for effect in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT):
         service = effect.participant
         results = [
             send_command(harness, coordination, effect, operation, order_id, ship_to)
@@ -175,7 +176,7 @@ def late_messages(harness: CoordinationHarness, coordination: str) -> None:
         _redeliver_after_settling(harness, order_id)
     else:
         order_id = harness.place_and_wait(harness.make_request(coordination, ship_to=UNSERVED_ADDRESS))["order_id"]
-        for effect in REMOTE_ACTIONS:
+        for effect in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT):
             send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
     harness.check(coordination, order_id)
 
@@ -186,7 +187,7 @@ def undo_before_do(harness: CoordinationHarness, coordination: str) -> None:
     if coordination == "choreographed":
         _abort_before_start(harness, order_id)
     else:
-        for effect in REMOTE_ACTIONS:
+        for effect in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT):
             send_command(harness, coordination, effect, UNDO, order_id, SERVED_ADDRESS)
             late = send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
             expect(
@@ -364,19 +365,22 @@ CASES: tuple[ContractCase, ...] = (*NAIVE_SAFE_CASES, *HOLD_CASES, *MIXED_MODE_C
 def send_command(
     harness: CoordinationHarness,
     coordination: str,
-    effect: RemoteAction,
+    effect: Action[Any, Any],
     operation: Operation,
     order_id: str,
     ship_to: Mapping[str, str],
 ) -> Any:
     """Send one saga command to its participant and return its result, retrying while it is in progress."""
     service = effect.participant
-    checkout = CheckoutSagaInput(
-        order_id, "ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok"
-    )
+    checkout = CheckoutInput("ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok")
+    requests = {
+        "inventory": checkout.stock_request(),
+        "payment": checkout.charge_request(),
+        "shipping": checkout.shipment_request(),
+    }
     command = make_command(
-        effect.action,
-        effect.build_body(checkout),
+        effect,
+        requests[service],
         order_id,
         OPERATIONS_TO_PROTO[operation],
         mode=MODES_TO_PROTO[EXECUTION_MODES[coordination]],

@@ -20,6 +20,7 @@ from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness
 
+PLANS = {coordination: saga.compile().plan for coordination, saga in CHECKOUT_SAGAS.items()}
 CHOREOGRAPHED = "choreographed"
 SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}
 # Reached only while a process takes over an unfinished saga, so they need a second crash.
@@ -71,7 +72,7 @@ class CrashScenario:
 
 
 def _crash_points() -> Iterator[CrashScenario]:
-    for coordination in CHECKOUT_SAGAS:
+    for coordination in PLANS:
         for outcome in SCENARIOS:
             yield from (
                 CrashScenario(coordination, outcome, "order", name)
@@ -85,7 +86,7 @@ def _crash_points() -> Iterator[CrashScenario]:
                 if coordination == TCC or (coordination == TWO_PHASE and service == "payment"):
                     yield CrashScenario(coordination, "confirmed", service, second_hit(name))
     # When shipping rejects, inventory and payment have already acted, so their next commit is the compensation.
-    for coordination, service in product(CHECKOUT_SAGAS, ("inventory", "payment")):
+    for coordination, service in product(PLANS, ("inventory", "payment")):
         is_first = (coordination, service) == (TWO_PHASE, "inventory")
         for name in COMMIT_FAILPOINTS[service][:2]:
             yield CrashScenario(coordination, "rejected", service, name if is_first else second_hit(name))
@@ -98,7 +99,7 @@ def _crash_points() -> Iterator[CrashScenario]:
 
 def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
     """Return the order service's crash points that a checkout reaches when it ends as confirmed or as rejected."""
-    saga, rejected_step = CHECKOUT_SAGAS[coordination], REJECTED_STEPS[coordination]
+    saga, rejected_step = PLANS[coordination], REJECTED_STEPS[coordination]
     names = [name for name in saga_failpoints(saga) if name not in TAKEOVER_FAILPOINTS and not name.endswith(":Parked")]
     if outcome == "confirmed":
         forward = [name for name in names if not name.endswith((".undo", ":UndoDecided"))]
@@ -128,9 +129,7 @@ CRASH_POINTS = list(_crash_points())
 # By default, run only the last point of each mode and service, which has the most work to resume or compensate.
 DEFAULT_POINTS = {(point.coordination, point.service): point for point in CRASH_POINTS}.values()
 # `make sweep` can run each coordination mode in a separate process.
-XDIST_GROUPS = {
-    coordination: pytest.mark.xdist_group(coordination) for coordination in (*CHECKOUT_SAGAS, CHOREOGRAPHED)
-}
+XDIST_GROUPS = {coordination: pytest.mark.xdist_group(coordination) for coordination in (*PLANS, CHOREOGRAPHED)}
 
 
 def _marks(point: CrashScenario) -> list[pytest.MarkDecorator]:
@@ -198,7 +197,7 @@ def test_order_outcome_is_unchanged_by_a_crash_at_the_failpoint(
 @pytest.mark.sweep
 @pytest.mark.parametrize("failpoint", TAKEOVER_FAILPOINTS)
 @pytest.mark.parametrize(
-    "coordination", [pytest.param(coordination, marks=XDIST_GROUPS[coordination]) for coordination in CHECKOUT_SAGAS]
+    "coordination", [pytest.param(coordination, marks=XDIST_GROUPS[coordination]) for coordination in PLANS]
 )
 def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
     coordination: str,
@@ -209,7 +208,7 @@ def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
     record_property: Callable[[str, object], None],
 ) -> None:
     expected = baseline(coordination, "confirmed")
-    first = f"saga.after-call:{CHECKOUT_SAGAS[coordination].steps[2].name}.do"
+    first = f"saga.after-call:{PLANS[coordination].steps[2].name}.do"
     request = harness.make_request(coordination)
     harness.restart("order", first)
     customer = harness.send_in_background(request)
@@ -243,7 +242,7 @@ def test_audit_finds_no_violation_after_the_crashes(
 
 def test_every_checkout_failpoint_is_covered() -> None:
     covered = {(point.coordination, point.failpoint) for point in CRASH_POINTS}
-    for coordination, saga in CHECKOUT_SAGAS.items():
+    for coordination, saga in PLANS.items():
         # No saga is parked here, because the participants recover. A rejected step is not compensated.
         unreached = {f"saga.{phase}-write:Parked" for phase in ("before", "after")} | set(TAKEOVER_FAILPOINTS)
         unreached |= {f"saga.{phase}-call:{REJECTED_STEPS[coordination]}.undo" for phase in ("before", "after")}

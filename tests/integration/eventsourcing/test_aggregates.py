@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from dockyard import ConflictError, NotFoundError, Transaction, UnavailableError, event
+from dockyard.core import watcher
 from dockyard.db.pg_notify import PgNotifyChannel
-from dockyard.eventsourcing import watching
 from tests.integration.eventsourcing.trips import Invoice, InvoiceSent, Trip, TripService, run_trips
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -172,7 +172,7 @@ async def join_cluster(trips: TripService, other: TripService) -> AsyncIterator[
     """Make two replicas see each other, and yield a list that receives their notifications."""
     tokens: list[str] = []
     contexts = [trips.service.context, other.service.context]
-    recorder = PgNotifyChannel(contexts[0].database, watching.NOTIFY_CHANNEL, tokens.extend, contexts[0].clock)
+    recorder = PgNotifyChannel(contexts[0].database, "dockyard_changes", tokens.extend, contexts[0].clock)
 
     async def is_ready() -> bool:
         return all(context.membership.peer_tokens for context in contexts) and bool(await trips.rows(THREE_LISTENERS))
@@ -190,17 +190,17 @@ async def join_cluster(trips: TripService, other: TripService) -> AsyncIterator[
 async def test_replicas_announce_only_the_changes_that_another_may_wait_for(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watching, "POLL_INTERVAL_SECONDS", 3600)
+    monkeypatch.setattr(watcher, "POLL_INTERVAL_SECONDS", 3600)
     async with run_trips(url) as trips, run_trips(url) as other, join_cluster(trips, other) as tokens:
         for trip_id in ("private", "awaited"):
             await trips.request(trip_id)
         await trips.confirm("private")
 
         async def is_requested() -> bool:
-            return tokens.count("Trip/awaited") == 2
+            return tokens.count("aggregate-Trip:awaited") == 2
 
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
             group.create_task(other.trips.wait_for("awaited", is_confirmed, 3600))
             await until(is_requested)
             await trips.confirm("awaited")
-        assert "Trip/private" not in tokens
+        assert "aggregate-Trip:private" not in tokens

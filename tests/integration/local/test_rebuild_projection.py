@@ -9,42 +9,29 @@ import grpc
 import httpx
 import pytest_asyncio
 
-from dockyard.eventsourcing.rebuild import ProjectionRebuilder
-from dockyard.grpc.client import call_unary
-from dockyard.http.app import create_admin_app
-from dockyard.runtime.clock import SystemClock
-from order.adapters import order_projection
-from order.entrypoints import http_projections
-from order.entrypoints.grpc_projections import ProjectionRebuildServicer
-from shop.order.v1 import projections_pb2, projections_pb2_grpc
+from dockyard.db import migrate
+from dockyard.v1 import projections_pb2, projections_pb2_grpc
 from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
-from tests.integration.edge.servers import serve_grpc, serve_http
+from tests.integration.edge.servers import serve_http
+from tests.integration.eventsourcing.trips import TripService, run_trips
 from tests.integration.local.test_platform_cli import clean_environ
-from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 
 COMMAND_TIMEOUT_SECONDS = 60
-SERVICE = projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name
 
 
 @pytest_asyncio.fixture
-async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
-    async with open_orders(await make_database("rebuild", MIGRATIONS)) as orders:
-        await orders.place("ord_1")
-        yield orders
+async def trips(make_database: DatabaseFactory) -> AsyncIterator[TripService]:
+    url = await make_database("rebuild")
+    await migrate(url)
+    async with run_trips(url, background_tasks=False) as trips:
+        await trips.request("t1")
+        yield trips
 
 
 @pytest_asyncio.fixture
-async def admin_api(orders: OrderHarness) -> AsyncIterator[httpx.AsyncClient]:
-    rebuild = ProjectionRebuilder(
-        orders.url,
-        order_projection.PROJECTION_NAME,
-        ["Order"],
-        ["order_view"],
-        order_projection.apply_events,
-        SystemClock(),
-    )
-    async with serve_http(create_admin_app("order", routers=[http_projections.create_router(rebuild)])) as client:
+async def admin_api(trips: TripService) -> AsyncIterator[httpx.AsyncClient]:
+    async with serve_http(trips.service.admin_app) as client:
         yield client
 
 
@@ -55,6 +42,7 @@ async def run_rebuild(admin_api: httpx.AsyncClient, *arguments: str) -> tuple[in
         forked_module_runner.run,
         "dockyard_cli",
         "rebuild-projection",
+        "trip_view",
         *arguments,
         environ=clean_environ(DOCKYARD_ADMIN_URL=url),
         timeout_seconds=COMMAND_TIMEOUT_SECONDS,
@@ -63,23 +51,23 @@ async def run_rebuild(admin_api: httpx.AsyncClient, *arguments: str) -> tuple[in
 
 
 async def test_command_rebuilds_the_projection_and_prints_its_position(
-    orders: OrderHarness, admin_api: httpx.AsyncClient
+    trips: TripService, admin_api: httpx.AsyncClient
 ) -> None:
     code, stdout, _ = await run_rebuild(admin_api)
     assert (code, stdout.partition(" in ")[0]) == (0, "rebuilt the read model up to event 1")
-    assert len(await orders.rows("SELECT FROM order_view")) == 1
+    assert len(await trips.rows("SELECT FROM trip_rows")) == 1
     code, stdout, _ = await run_rebuild(admin_api, "--json")
     assert (code, json.loads(stdout)["is_done"]) == (0, True)
 
 
 async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
-    orders: OrderHarness, admin_api: httpx.AsyncClient
+    trips: TripService, admin_api: httpx.AsyncClient
 ) -> None:
     # Not a pooled connection, which PostgreSQL closes after a few idle seconds in a transaction.
-    reader = await asyncpg.connect(orders.url)
+    reader = await asyncpg.connect(trips.url)
     try:
-        await reader.execute("BEGIN; LOCK TABLE order_view IN ACCESS SHARE MODE")
-        first = await admin_api.post("/v1/projections/orders/rebuild", headers={"Idempotency-Key": "first"})
+        await reader.execute("BEGIN; LOCK TABLE trip_rows IN ACCESS SHARE MODE")
+        first = await admin_api.post("/v1/projections/trip_view/rebuild", headers={"Idempotency-Key": "first"})
         assert first.json() == {"is_done": False, "position": 1, "newest": 1, "quarantined_streams": 0}
         code, _, stderr = await run_rebuild(admin_api, "--json")
     finally:
@@ -87,24 +75,15 @@ async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
     assert (code, json.loads(stderr)["error"]["code"]) == (1, "rebuild-running")
 
 
-async def test_rebuild_is_available_over_grpc(orders: OrderHarness) -> None:
-    servicer = ProjectionRebuildServicer(
-        ProjectionRebuilder(
-            orders.url,
-            order_projection.PROJECTION_NAME,
-            ["Order"],
-            ["order_view"],
-            order_projection.apply_events,
-            SystemClock(),
-        )
-    )
-
-    def add(server: grpc.aio.Server) -> None:
-        projections_pb2_grpc.add_ProjectionServiceServicer_to_server(servicer, server)
-
-    async with serve_grpc(SERVICE, add) as (_, channel):
-        request = projections_pb2.RebuildOrderProjectionRequest(idempotency_key="a-run")
-        result = await call_unary(
-            projections_pb2_grpc.ProjectionServiceStub(channel).RebuildOrderProjection, request, COMMAND_TIMEOUT_SECONDS
-        )
-    assert (result.is_done, result.position) == (True, 1)
+async def test_rebuild_is_available_over_grpc(trips: TripService) -> None:
+    server, _ = trips.service._create_grpc_server(admin=True)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+        stub = projections_pb2_grpc.ProjectionServiceStub(channel)
+        request = projections_pb2.RebuildProjectionRequest(name="counts", idempotency_key="a-run")
+        while not (await stub.RebuildProjection(request)).is_done:
+            pass
+        listed = await stub.ListProjections(projections_pb2.ListProjectionsRequest())
+    await server.stop(0)
+    assert [(item.name, item.position) for item in listed.projections] == [("trip_view", 0), ("counts", 1)]

@@ -1,7 +1,7 @@
 """Test harness that serves the public order API of one replica over REST and gRPC."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -9,36 +9,16 @@ import grpc
 import httpx
 
 from dockyard.errors import DockyardError
-from dockyard.grpc.client import call_unary
-from dockyard.http.app import create_app
-from dockyard.resilience.admission import AdmissionController
-from dockyard.resilience.admission_http import add_admission_control
-from dockyard.resilience.gcra import RateLimitPolicy
-from dockyard.resilience.rate_limiter import LocalRateLimiter
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
-from dockyard.saga.postgres_log import PostgresSagaLog
-from order.adapters.order_subscriptions import OrderSubscriptionRegistry
-from order.adapters.timeline_reader import PostgresTimelineReader
-from order.adapters.unit_of_work import CommittedChanges
-from order.application import OrderApplicationService
+from dockyard.grpc.client import call_unary, create_channel
+from dockyard.http.server import HttpServerOptions
 from order.domain import ORCHESTRATED
-from order.entrypoints import http
-from order.entrypoints.grpc import OrderServicer
-from order.handlers import OrderWriteResult, PlaceOrderRequest, ResultOrError
-from order.read_ports import ParticipantTimeline
-from order.saga import INPUT_TYPES
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
-from tests.card_encryption_keys import ENCRYPTOR
-from tests.integration.edge.servers import serve_grpc, serve_http
+from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.integration.order.harness import OrderHarness
 
-SERVICE = order_pb2.DESCRIPTOR.services_by_name["OrderService"].full_name
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 RESPONSE_TIMEOUT_SECONDS = 90
-
-PlaceOrderBatchHandler = Callable[[Sequence[PlaceOrderRequest]], Awaitable[Sequence[ResultOrError]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,75 +149,23 @@ def _from_proto(order: order_pb2.Order, position: str = "") -> NormalisedOrderRe
     return NormalisedOrderResponse(order.order_id, status, order.version, position)
 
 
-class StubCatalogueLoader:
-    """Stub product catalogue loader that treats every product as already loaded."""
-
-    async def ensure_loaded(self, skus: Collection[str]) -> None:
-        return
-
-
-class EmptyAuditTrailReader:
-    """Stub audit trail reader that returns no inventory, payment or shipping history for any order."""
-
-    async def fetch(self, order_id: str) -> list[ParticipantTimeline]:
-        return []
-
-
 @dataclass(frozen=True, slots=True)
-class OrderApiHarness:
-    """Test harness for one running order replica: its REST and gRPC clients and its application service."""
+class OrderApi:
+    """The REST and gRPC clients of one running replica."""
 
-    orders: OrderHarness
     rest: RestOrderClient
+    channel: grpc.aio.Channel
     grpc: GrpcOrderClient
-    application: OrderApplicationService
 
 
 @asynccontextmanager
-async def open_api(
-    orders: OrderHarness, clock: Clock | None = None, place_handler: PlaceOrderBatchHandler | None = None
-) -> AsyncIterator[OrderApiHarness]:
-    """Serve the order API over REST and gRPC for a test, and yield a harness with clients for both.
-
-    Waiting requests see only the commits of this replica. `place_handler` replaces the handler that stores new orders.
-    """
-    clock = clock or SystemClock()
-    subscriptions = OrderSubscriptionRegistry()
-    admission = AdmissionController("orders", capacity=1000, latency_seconds_max=60, clock=clock)
-
-    def on_commit(committed: CommittedChanges) -> None:
-        for order in committed.orders:
-            subscriptions.publish(order)
-            if order.is_decided:
-                admission.release(order.order_id)
-
-    orders.uow_factory.on_commit = on_commit
-    place_batcher: Batcher[PlaceOrderRequest, OrderWriteResult] = Batcher(
-        "test", place_handler or orders.handlers.place, key=lambda request: request.key
-    )
-    rate_limiter, rate = LocalRateLimiter(clock), RateLimitPolicy("orders", 1000, 3600)
-    application = OrderApplicationService(
-        place_batcher,
-        orders.command_batcher,
-        orders.queries,
-        StubCatalogueLoader(),
-        subscriptions,
-        clock,
-        IdGenerator(clock),
-        ENCRYPTOR,
-        admission,
-    )
-    log = PostgresSagaLog(orders.database, INPUT_TYPES)
-    timelines = PostgresTimelineReader(orders.database, log, orders.queries, EmptyAuditTrailReader(), clock)
-
-    def add_servicers(server: grpc.aio.Server) -> None:
-        servicer = OrderServicer(application, orders.queries, timelines, rate_limiter, rate)
-        order_pb2_grpc.add_OrderServiceServicer_to_server(servicer, server)
-
-    app = create_app("order", "Public API.", http.create_router(application, orders.queries, timelines, rate))
-    add_admission_control(app, rate_limiter, admission)
-    async with AsyncExitStack() as stack:
-        client = await stack.enter_async_context(serve_http(app))
-        _, channel = await stack.enter_async_context(serve_grpc(SERVICE, add_servicers))
-        yield OrderApiHarness(orders, RestOrderClient(client), GrpcOrderClient(channel), application)
-    await place_batcher.drain()
+async def open_api(orders: OrderHarness, options: HttpServerOptions = HTTP_OPTIONS) -> AsyncIterator[OrderApi]:
+    """Serve a replica's public API over REST and gRPC, and yield clients for both."""
+    server, _ = orders.service._create_grpc_server(admin=False)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    try:
+        async with serve_http(orders.service.app, options) as client, create_channel(f"127.0.0.1:{port}") as channel:
+            yield OrderApi(RestOrderClient(client), channel, GrpcOrderClient(channel))
+    finally:
+        await server.stop(0)

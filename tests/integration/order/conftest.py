@@ -15,5 +15,5 @@ async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
 @pytest_asyncio.fixture
 async def replica(orders: OrderHarness) -> AsyncIterator[OrderHarness]:
     """Provide a test harness for a second order service replica on the same database as the first."""
-    async with open_orders(orders.url) as replica:
+    async with open_orders(orders.url, second=True) as replica:
         yield replica

@@ -4,8 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from datetime import UTC, datetime
-from functools import partial
 from typing import Any
 
 import grpc
@@ -18,29 +16,22 @@ from dockyard.grpc.client import call_unary
 from dockyard.http.server import HttpServerOptions
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.stream_partitioning import published_streams
-from dockyard.participant.coordinator_client import CoordinatorClient
-from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.resilience import admission
-from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from order import main
-from order.config import OrderSettings
+from order import admission as order_admission
 from order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
-from order.main import build
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
-from shop.service_names import PARTICIPANTS
 from shop.topics import TOPICS
-from tests.card_encryption_keys import PUBLIC_KEY
 from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory
-from tests.integration.edge.servers import HTTP_OPTIONS, closed_port, serve_components
-from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.integration.edge.servers import HTTP_OPTIONS
+from tests.integration.order.api_harness import open_api
+from tests.integration.order.harness import MIGRATIONS, open_orders
 from tests.redis_namespace import NAMESPACE
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
-NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
 @asynccontextmanager
@@ -48,27 +39,13 @@ async def serve_order_service(
     url: str, http_options: HttpServerOptions = HTTP_OPTIONS, **settings: Any
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
     """Serve the order service with inventory, payment and shipping unreachable, and yield HTTP and gRPC clients."""
-    with closed_port() as port:
-        addresses = dict.fromkeys(PARTICIPANTS, f"127.0.0.1:{port}")
-        defaults: dict[str, Any] = {
-            "database_url": url,
-            "http_port": 1,
-            "admin_http_port": 1,
-            "card_public_key": PUBLIC_KEY,
-            "peers": addresses,
-        }
-        async with (
-            build(OrderSettings(**defaults, **settings)) as components,
-            serve_components(components, http_options) as clients,
-        ):
-            yield clients
+    async with open_orders(url, background_tasks=True, **settings) as orders, open_api(orders, http_options) as api:
+        yield api.rest.client, api.channel
 
 
 @pytest_asyncio.fixture
 async def url(make_database: DatabaseFactory) -> str:
-    url = await make_database("order", MIGRATIONS)
-    async with open_orders(url):
-        return url
+    return await make_database("order", MIGRATIONS)
 
 
 def order_body(coordination: str) -> Mapping[str, Any]:
@@ -117,30 +94,14 @@ async def test_naive_orders_are_rejected_unless_allowed(url: str) -> None:
         assert raised.value.code == "naive-not-allowed"
 
 
-async def test_participants_resolve_outcomes_over_grpc(url: str) -> None:
-    async with serve_order_service(url) as (http, channel):
-        order_id = (await post_order(http, TCC)).json()["order_id"]
-        coordinator = CoordinatorClient(GrpcServiceClient("order", channel))
-        assert await coordinator.resolve([order_id, "unknown"]) == [
-            TransactionOutcome.CANCEL,
-            TransactionOutcome.CANCEL,
-        ]
-        history = (await http.get(f"/v1/orders/{order_id}/history")).json()
-        assert [event["type"] for event in history["events"]] == ["OrderPlaced", "CheckoutAborted"]
-        assert await coordinator.list_ended([order_id, "unknown"]) == ()
-        for method in (coordinator.resolve, coordinator.list_ended):
-            with pytest.raises(InvalidRequestError):
-                await method(["o"] * 1001)
-
-
 async def test_waiting_request_returns_when_a_choreographed_order_is_decided(url: str, clean_redis: str) -> None:
     async with (
         serve_order_service(url, redis_url=clean_redis, redis_namespace=NAMESPACE) as (http, _),
         asyncio.TaskGroup() as group,
     ):
         waiter = group.create_task(post_order(http, "choreographed", "wait=30"))
-        async with open_orders(url) as orders:
-            order_id = await wait_for_order_id(orders)
+        async with open_orders(url, second=True) as orders:
+            order_id = await orders.wait_for_order_id()
             await publish(clean_redis, make_event(events_pb2.StockRejected(order_id=order_id, code="out-of-stock")))
         response = await waiter
     assert (response.status_code, response.json()["status"]) == (201, "rejected")
@@ -149,12 +110,11 @@ async def test_waiting_request_returns_when_a_choreographed_order_is_decided(url
 async def test_decision_on_another_replica_wakes_the_waiter_and_frees_its_slot(url: str) -> None:
     async with (
         serve_order_service(url, orders_in_flight_max=1, order_latency_target_seconds=300) as (http, _),
-        open_orders(url) as other,
+        open_orders(url, second=True) as other,
     ):
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS / 2), asyncio.TaskGroup() as group:
             waiter = group.create_task(post_order(http, TCC, f"wait={WAIT_TIMEOUT_SECONDS}"))
-            await until(partial(other.rows, "SELECT stream_id FROM events"))
-            ((order_id,),) = await other.rows("SELECT stream_id FROM events")
+            order_id = await other.wait_for_order_id()
             assert await other.confirm(order_id) == "confirmed"
         assert waiter.result().json()["status"] == "confirmed"
         assert (await post_order(http, ORCHESTRATED)).status_code == 202
@@ -177,15 +137,6 @@ async def test_events_are_published_on_both_topics(url: str, clean_redis: str) -
     assert sorted(event_types) == ["CheckoutAborted", "OrderPlaced"]
 
 
-async def wait_for_order_id(orders: OrderHarness) -> str:
-    """Wait until a choreographed order exists and return its id."""
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while True:
-            if rows := await orders.rows("SELECT order_id FROM choreographies"):
-                return str(rows[0][0])
-            await asyncio.sleep(0.01)
-
-
 async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -> None:
     async with serve_order_service(url, orders_in_flight_max=2, order_latency_target_seconds=300) as (http, channel):
         for coordination in COORDINATIONS[:2]:
@@ -200,7 +151,7 @@ async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -
                 WAIT_TIMEOUT_SECONDS,
             )
         assert error.value.retry_after_seconds
-        async with open_orders(url) as orders:
+        async with open_orders(url, second=True) as orders:
             assert len(await orders.rows("SELECT DISTINCT stream_id FROM events")) == 2
 
 
@@ -220,7 +171,7 @@ async def test_overload_sheds_lists_and_timelines_but_not_single_orders(
 
 
 async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(main, "RATE_LIMIT_WINDOW_SECONDS", 3600)
+    monkeypatch.setattr(order_admission, "RATE_LIMIT_WINDOW_SECONDS", 3600)
     async with serve_order_service(url, rate_limit_orders_per_10s=1) as (http, channel):
         first = await post_order(http, TCC)
         assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'

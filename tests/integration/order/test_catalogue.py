@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
 import grpc
@@ -10,17 +9,17 @@ import pytest
 import pytest_asyncio
 
 from dockyard.errors import UnavailableError
-from dockyard.grpc.client import create_channel
-from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from order.adapters.catalogue import ReadThroughCatalogueLoader, upsert_products
+from order.catalogue import catalogue
 from order.domain import ORCHESTRATED
+from shop.events.v1.events_pb2 import ProductListed
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
-from tests.integration.edge.servers import closed_port, serve_grpc
-from tests.integration.order.harness import OrderHarness
+from shop.topics import CATALOGUE
+from tests.conftest import DatabaseFactory
+from tests.event_delivery import deliver
+from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 # This many concurrent orders must cause at most `CALLS_MAX` calls to the inventory service.
 CONCURRENT_ORDERS = 200
 CALLS_MAX = 5
@@ -53,107 +52,72 @@ async def inventory() -> GatedInventoryServicer:
     return GatedInventoryServicer()  # type: ignore[abstract]  # ListProducts is enough here
 
 
-@asynccontextmanager
-async def open_catalogue(
-    orders: OrderHarness, inventory: GatedInventoryServicer, timeout_seconds: float = WAIT_TIMEOUT_SECONDS
-) -> AsyncIterator[ReadThroughCatalogueLoader]:
-    def add_servicers(server: grpc.aio.Server) -> None:
-        inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
+@pytest_asyncio.fixture
+async def orders(
+    make_database: DatabaseFactory, inventory: GatedInventoryServicer, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[OrderHarness]:
+    monkeypatch.setattr("order.catalogue.INVENTORY_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
+    server = grpc.aio.server()
+    inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
+    peers = {"inventory": f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"}
+    await server.start()
+    async with open_orders(await make_database("order", MIGRATIONS), peers=peers) as orders:
+        yield orders
+    await server.stop(0)
 
-    async with serve_grpc(SERVICE, add_servicers) as (_, grpc_channel):
-        catalogue = ReadThroughCatalogueLoader(
-            orders.database, GrpcServiceClient("inventory", grpc_channel), timeout_seconds=timeout_seconds
-        )
-        yield catalogue
-        await catalogue.drain()
+
+async def total_of_new_order(orders: OrderHarness, sku: str) -> int:
+    return (await orders.repository.get(await orders.place(ORCHESTRATED, sku))).total.minor_units
 
 
-async def test_missing_product_is_fetched_and_can_be_ordered(
+async def test_missing_product_is_fetched_once_it_exists(
     orders: OrderHarness, inventory: GatedInventoryServicer
 ) -> None:
+    await catalogue().ensure_loaded(["kite"])
+    assert await orders.status(await orders.place(ORCHESTRATED, "kite")) == "rejected unknown-product"
     inventory.prices["kite"] = 700
-    async with open_catalogue(orders, inventory) as catalogue:
-        await catalogue.ensure_loaded(["lamp", "kite"])
-        await catalogue.ensure_loaded(["kite"])
-    order = await orders.place("o1", ORCHESTRATED, "kite")
-    assert (order.status, order.total.minor_units, inventory.calls) == ("pending", 1400, 1)
+    await catalogue().ensure_loaded(["lamp", "kite"])
+    await catalogue().ensure_loaded(["kite"])
+    assert (await total_of_new_order(orders, "kite"), inventory.calls) == (1400, 2)
 
 
-async def test_unknown_product_is_rejected_and_not_negatively_cached(
-    orders: OrderHarness, inventory: GatedInventoryServicer
-) -> None:
-    async with open_catalogue(orders, inventory) as catalogue:
-        await catalogue.ensure_loaded(["kite"])
-        order = await orders.place("o1", ORCHESTRATED, "kite")
-        assert f"{order.status} {order.reason}" == "rejected unknown-product"
-        inventory.prices["kite"] = 700
-        await catalogue.ensure_loaded(["kite"])
-    assert (await orders.place("o2", ORCHESTRATED, "kite")).status == "pending"
-
-
-async def test_missing_product_raises_unavailable_while_inventory_is_down(orders: OrderHarness) -> None:
-    with closed_port() as port:
-        async with create_channel(f"127.0.0.1:{port}") as grpc_channel:
-            catalogue = ReadThroughCatalogueLoader(orders.database, GrpcServiceClient("inventory", grpc_channel))
-            with pytest.raises(UnavailableError):
-                await catalogue.ensure_loaded(["kite"])
-            await catalogue.ensure_loaded(["lamp", "rum"])
-            await catalogue.drain()
-
-
-async def test_fetch_times_out_when_inventory_does_not_respond(
-    orders: OrderHarness, inventory: GatedInventoryServicer
-) -> None:
-    inventory.gate.clear()
-    async with open_catalogue(orders, inventory, timeout_seconds=0.05) as catalogue:
+async def test_only_a_missing_product_needs_inventory(make_database: DatabaseFactory) -> None:
+    async with open_orders(await make_database("order", MIGRATIONS)):
         with pytest.raises(UnavailableError):
-            await catalogue.ensure_loaded(["kite"])
-        inventory.gate.set()
+            await catalogue().ensure_loaded(["kite"])
+        await catalogue().ensure_loaded(["lamp", "rum"])
 
 
-async def test_cached_products_do_not_wait_for_a_fetch(orders: OrderHarness, inventory: GatedInventoryServicer) -> None:
+@pytest.mark.usefixtures("orders")
+async def test_fetch_times_out_when_inventory_does_not_respond(
+    inventory: GatedInventoryServicer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("order.catalogue.INVENTORY_TIMEOUT_SECONDS", 0.05)
     inventory.gate.clear()
-    async with open_catalogue(orders, inventory) as catalogue, asyncio.TaskGroup() as group:
-        unknown = group.create_task(catalogue.ensure_loaded(["kite"]))
-        await inventory.called.wait()
-        await catalogue.ensure_loaded(["lamp"])
-        assert not unknown.done()
-        inventory.gate.set()
+    with pytest.raises(UnavailableError):
+        await catalogue().ensure_loaded(["kite"])
+    inventory.gate.set()
 
 
-async def test_fetches_of_unknown_products_are_batched(orders: OrderHarness, inventory: GatedInventoryServicer) -> None:
+@pytest.mark.usefixtures("orders")
+async def test_fetches_are_batched_and_do_not_delay_known_products(inventory: GatedInventoryServicer) -> None:
     inventory.gate.clear()
-    async with open_catalogue(orders, inventory) as catalogue, asyncio.TaskGroup() as group:
-        group.create_task(catalogue.ensure_loaded(["first"]))
+    async with asyncio.TaskGroup() as group:
+        group.create_task(catalogue().ensure_loaded(["first"]))
         await inventory.called.wait()
-        tasks = [
-            group.create_task(catalogue.ensure_loaded([f"sku-{number}", "same"])) for number in range(CONCURRENT_ORDERS)
-        ]
+        for number in range(CONCURRENT_ORDERS):
+            group.create_task(catalogue().ensure_loaded([f"sku-{number}", "same"]))
         # Local lookups are batched in order, so when this one returns, all the tasks are waiting for inventory.
-        await catalogue.ensure_loaded(["rum"])
+        await group.create_task(catalogue().ensure_loaded(["rum"]))
         inventory.gate.set()
-        await asyncio.gather(*tasks)
     assert inventory.calls <= CALLS_MAX
 
 
-async def test_upsert_ignores_a_revision_that_is_not_newer(orders: OrderHarness) -> None:
-    old = inventory_pb2.Product(sku="lamp", price=kernel_pb2.Money(minor_units=1, currency="EUR"), revision=1)
-    async with orders.database.transaction() as connection:
-        await upsert_products(connection, [old])
-    assert (await orders.place("o1", ORCHESTRATED, "lamp")).total.minor_units == 2 * 4900
-
-
-async def test_later_orders_use_an_updated_price(orders: OrderHarness) -> None:
-    before = await orders.place("ord_1", ORCHESTRATED)
-    await orders.rows("UPDATE catalogue SET price_minor = 5000 WHERE sku = 'lamp'")
-    changed = [await orders.place(f"ord_{number}", ORCHESTRATED) for number in (2, 3, 4)]
-    assert [order.total.minor_units for order in (before, *changed)] == [9800, 10_000, 10_000, 10_000]
-
-
-async def test_an_order_pays_the_price_at_the_time_it_is_placed(
-    orders: OrderHarness, inventory: GatedInventoryServicer
-) -> None:
-    async with open_catalogue(orders, inventory) as catalogue:
-        await catalogue.ensure_loaded(["lamp"])
-    await orders.rows("UPDATE catalogue SET price_minor = 5000 WHERE sku = 'lamp'")
-    assert (await orders.place("o1", ORCHESTRATED, "lamp")).total.minor_units == 2 * 5000
+async def test_an_order_pays_the_price_of_the_newest_revision(orders: OrderHarness) -> None:
+    await catalogue().ensure_loaded(["lamp"])
+    totals = [await total_of_new_order(orders, "lamp")]
+    for revision, price in ((3, 5000), (2, 1)):
+        listed = ProductListed(sku="lamp", price=kernel_pb2.Money(minor_units=price, currency="EUR"), revision=revision)
+        await deliver(orders.service, CATALOGUE, ("lamp", listed))
+        totals.append(await total_of_new_order(orders, "lamp"))
+    assert totals == [9800, 10_000, 10_000]

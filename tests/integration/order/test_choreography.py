@@ -1,210 +1,138 @@
-"""Tests of the order service's part in a choreographed checkout: start, progress, completion and events."""
+"""Tests of the order service's part in a choreographed checkout: start, progress, completion and cancellation."""
 
 import asyncio
 
 import pytest
-from asyncpg import IntegrityConstraintViolationError
 
-from dockyard.errors import NotFoundError
-from dockyard.messaging.event_envelopes import DeliveredEvent
-from order.adapters.event_codec import ORDERS_TOPIC
-from order.choreography import DEADLINE_SECONDS
-from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC
-from order.handlers import RequestOrderCancellation, execute_commands
-from order.saga import CHECKOUT_SAGAS
+from dockyard import NotFoundError
+from order.choreography_store import lock_checkouts
+from order.domain import CHOREOGRAPHED, ORCHESTRATED, Order
 from shop.events.v1 import events_pb2
-from tests.integration.order.harness import (
-    NOON,
-    OrderHarness,
-    committed_statuses,
-    make_delivery,
+from shop.topics import ORDERS
+from tests.event_delivery import read_outbox
+from tests.integration.order.choreography_harness import (
+    checkout_log,
+    checkout_state,
+    consume,
+    consuming,
+    expire_deadlines,
+    handle_stalled,
+    published_aborts,
     shipment_booked,
     stock_deducted,
     stock_rejected,
     stock_returned,
 )
+from tests.integration.order.harness import OrderHarness
 
 
-async def count_checkouts(orders: OrderHarness, order_id: str) -> tuple[int, int]:
-    """Return the number of sagas and the number of choreographies started for an order."""
-    ((sagas, choreographies),) = await orders.rows(
-        "SELECT (SELECT count(*) FROM sagas WHERE saga_id = $1),"
-        " (SELECT count(*) FROM choreographies WHERE order_id = $1)",
-        order_id,
+async def saga_names(orders: OrderHarness) -> list[str]:
+    return [name for (name,) in await orders.rows("SELECT saga FROM sagas")]
+
+
+async def test_a_choreographed_order_publishes_what_its_participants_need(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    ((_, placed),) = await read_outbox(orders.service, ORDERS)
+    assert (placed.card, placed.ship_to.street, placed.time_left_ms) == ("tok_ok", "Quay 1", 30_000)
+    assert (placed.total.minor_units, [(line.sku, line.quantity) for line in placed.lines]) == (9800, [("lamp", 2)])
+    assert (await checkout_state(orders, order_id), await saga_names(orders)) == ("running", [])
+
+
+async def test_an_orchestrated_order_publishes_no_card_address_or_abort(orders: OrderHarness) -> None:
+    order_id = await orders.place(ORCHESTRATED)
+    await orders.cancel(order_id)
+    ((_, placed),) = await read_outbox(orders.service, ORDERS)
+    assert (placed.card, placed.ship_to.street, placed.time_left_ms) == ("", "", 0)
+    assert (await checkout_state(orders, order_id), await published_aborts(orders)) == ("none", [])
+
+
+async def test_an_order_that_is_rejected_at_once_starts_no_checkout(orders: OrderHarness) -> None:
+    order_id = await orders.place(CHOREOGRAPHED, "lamp", "rum")
+    assert await checkout_state(orders, order_id) == "none"
+    assert [type(event) for _, event in await read_outbox(orders.service, ORDERS)] == [events_pb2.OrderRejected]
+
+
+async def test_the_last_event_decides_each_order_of_a_batch(orders: OrderHarness) -> None:
+    ids = booked, rejected, returned = [await orders.place() for _ in range(3)]
+    await consume(
+        orders,
+        stock_deducted(booked),
+        stock_rejected(rejected),
+        shipment_booked(booked),
+        stock_returned(returned),
+        shipment_booked(rejected),
     )
-    return sagas, choreographies
-
-
-@pytest.mark.parametrize("coordination", COORDINATIONS)
-async def test_order_starts_only_the_checkout_of_its_coordination_mode(coordination: str, orders: OrderHarness) -> None:
-    await orders.place("o1", coordination)
-    assert await count_checkouts(orders, "o1") == (
-        int(coordination in CHECKOUT_SAGAS),
-        int(coordination == CHOREOGRAPHED),
-    )
-
-
-@pytest.mark.parametrize("coordination", COORDINATIONS)
-async def test_only_choreographed_orders_publish_card_address_and_deadline(
-    coordination: str, orders: OrderHarness
-) -> None:
-    await orders.place("o1", coordination)
-    (placed,) = await orders.outbox_events(ORDERS_TOPIC)
-    assert isinstance(placed, events_pb2.OrderPlaced)
-    expected = ("tok_ok", "Quay 1", int(DEADLINE_SECONDS * 1000)) if coordination == CHOREOGRAPHED else ("", "", 0)
-    assert (placed.coordination, placed.card, placed.ship_to.street, placed.time_left_ms) == (coordination, *expected)
-
-
-async def test_immediately_rejected_order_starts_no_checkout(orders: OrderHarness) -> None:
-    await orders.place("o1", CHOREOGRAPHED, "lamp", "rum")
-    assert await count_checkouts(orders, "o1") == (0, 0)
-    assert [type(event).__name__ for event in await orders.outbox_events(ORDERS_TOPIC)] == ["OrderRejected"]
-
-
-async def test_a_booked_shipment_confirms_the_order(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.consume(shipment_booked("o1"))
-    assert (await orders.status("o1"), await orders.choreography_state("o1")) == ("confirmed", "ended ShipmentBooked")
-
-
-@pytest.mark.parametrize(
-    ("event", "reason"), [(stock_rejected("o1"), "out-of-stock"), (stock_returned("o1", "no"), "no")]
-)
-async def test_rejected_or_returned_stock_rejects_the_order(
-    event: DeliveredEvent, reason: str, orders: OrderHarness
-) -> None:
-    await orders.place("o1")
-    await orders.consume(event)
-    assert await orders.status("o1") == f"rejected {reason}"
-    assert (await orders.choreography_state("o1")).startswith("ended")
-
-
-async def test_listeners_are_notified_after_the_commit(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.place("o2")
-    orders.commits.clear()
-    await orders.consume(shipment_booked("o1"), stock_rejected("o2"))
-    assert committed_statuses(orders.commits) == ["o1 confirmed", "o2 rejected"]
-
-
-async def test_listeners_are_not_notified_after_a_rollback(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    orders.commits.clear()
-    await orders.rows("ALTER TABLE outbox ADD CONSTRAINT fail_publish CHECK (type NOT LIKE '%OrderConfirmed')")
-    with pytest.raises(IntegrityConstraintViolationError, match="fail_publish"):
-        await orders.consume(shipment_booked("o1"))
-    assert orders.commits == []
-    assert (await orders.status("o1"), await orders.choreography_state("o1")) == ("pending", "running")
-    await orders.rows("ALTER TABLE outbox DROP CONSTRAINT fail_publish")
-    await orders.consume(shipment_booked("o1"))
-    assert committed_statuses(orders.commits) == ["o1 confirmed"]
+    assert [(await orders.status(order_id), await checkout_state(orders, order_id)) for order_id in ids] == [
+        ("confirmed", "ended ShipmentBooked"),
+        ("rejected out-of-stock", "ended StockRejected"),
+        ("rejected card-declined", "ended StockReturned"),
+    ]
 
 
 async def test_participant_events_are_logged_and_extend_the_deadline(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.expire_deadlines("o1")
-    await orders.consume(stock_deducted("o1"))
-    assert await orders.choreography_state("o1") == "running StockDeducted"
-    await orders.consume(
-        make_delivery(events_pb2.PaymentCharged(checkout=events_pb2.Checkout(order_id="o1"), payment_id="pay_1"))
+    order_id = await orders.place()
+    await expire_deadlines(orders, order_id)
+    await consume(
+        orders,
+        stock_deducted(order_id),
+        (order_id, events_pb2.PaymentCharged(payment_id="pay_1")),
+        (order_id, events_pb2.ShipmentRejected(code="zone-not-served")),
     )
-    await orders.consume(make_delivery(events_pb2.ShipmentRejected(order_id="o1", code="zone-not-served")))
-    assert await orders.choreography_log("o1") == [
+    assert await checkout_log(orders, order_id) == [
         "StockDeducted",
         "PaymentCharged pay_1",
         "ShipmentRejected zone-not-served",
     ]
-    assert await orders.timeout_monitor.handle_stalled() == 0
-
-
-async def test_events_of_one_order_are_applied_in_order_within_a_batch(orders: OrderHarness) -> None:
-    for order_id in ("o1", "o2"):
-        await orders.place(order_id)
-    await orders.consume(
-        stock_deducted("o1"), stock_deducted("o2"), shipment_booked("o1"), stock_rejected("o2"), shipment_booked("o2")
-    )
-    assert await orders.choreography_log("o1") == ["StockDeducted", "ShipmentBooked shp_1"]
-    assert (await orders.status("o1"), await orders.status("o2")) == ("confirmed", "rejected out-of-stock")
+    assert await handle_stalled(orders) == 0
 
 
 async def test_duplicate_events_change_nothing(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.consume(shipment_booked("o1"))
-    await orders.consume(shipment_booked("o1"))
-    assert await orders.event_types("o1") == ["OrderPlaced", "OrderConfirmed"]
-    await orders.place("o2")
-    await orders.consume(stock_rejected("o2"), stock_returned("o2", "later"))
-    assert await orders.event_types("o2") == ["OrderPlaced", "OrderRejected"]
+    booked, rejected = await orders.place(), await orders.place()
+    for _ in range(2):
+        await consume(orders, shipment_booked(booked), stock_rejected(rejected), stock_returned(rejected))
+    assert await orders.event_types(booked) == ["OrderPlaced", "OrderConfirmed"]
+    assert await orders.event_types(rejected) == ["OrderPlaced", "OrderRejected"]
 
 
-async def test_event_for_an_unknown_order_raises(orders: OrderHarness) -> None:
+async def test_events_that_contradict_the_order_fail_and_change_nothing(orders: OrderHarness) -> None:
     with pytest.raises(NotFoundError):
-        await orders.consume(shipment_booked("o1"))
-
-
-async def test_stock_returned_for_a_confirmed_order_raises(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.consume(shipment_booked("o1"))
+        await consume(orders, shipment_booked("unknown"))
+    order_id = await orders.place()
+    await consume(orders, shipment_booked(order_id))
     with pytest.raises(AssertionError, match="must not be compensated"):
-        await orders.consume(stock_returned("o1", "no"))
+        await consume(orders, stock_returned(order_id))
+    assert await orders.status(order_id) == "confirmed"
 
 
-async def test_cancel_publishes_an_abort_and_completes_when_stock_is_returned(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    assert await orders.cancel("o1") == "pending"
-    assert await orders.published_aborts() == ["o1 cancel-requested"]
-    assert await orders.choreography_state("o1") == "aborted CheckoutAborted"
-    await orders.consume(stock_returned("o1", "cancel-requested"))
-    assert (await orders.status("o1"), await orders.choreography_state("o1")) == (
-        "cancelled rain",
-        "ended StockReturned",
-    )
+async def test_a_cancelled_checkout_cannot_confirm_and_ends_when_the_stock_is_returned(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    assert await orders.cancel(order_id) == "pending"
+    assert await published_aborts(orders) == [(order_id, "cancel-requested")]
+    await consume(orders, shipment_booked(order_id))
+    assert await orders.status(order_id) == "pending"
+    assert await checkout_state(orders, order_id) == "aborted ShipmentBooked"
+    await consume(orders, stock_returned(order_id, "cancel-requested"))
+    assert await orders.status(order_id) == "cancelled rain"
+    assert await checkout_state(orders, order_id) == "ended StockReturned"
 
 
-async def test_confirmation_after_a_cancel_request_is_ignored(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.cancel("o1")
-    await orders.consume(shipment_booked("o1"))
-    assert (await orders.status("o1"), await orders.choreography_state("o1")) == ("pending", "aborted ShipmentBooked")
-    await orders.consume(stock_returned("o1", "cancel-requested"))
-    assert await orders.status("o1") == "cancelled rain"
-
-
-async def test_cancel_after_confirmation_starts_a_cancellation_saga(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.consume(shipment_booked("o1"))
-    assert await orders.cancel("o1") == "confirmed"
-    assert await orders.published_aborts() == []
-    assert [row[0] for row in await orders.rows("SELECT saga FROM sagas")] == ["cancellation"]
-    assert await orders.choreography_state("o1") == "ended ShipmentBooked"
-
-
-async def test_cancel_waits_for_a_concurrent_confirmation(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    async with asyncio.TaskGroup() as group, orders.database.transaction() as connection:
-        await orders.checkout_handler.apply(connection, [shipment_booked("o1")])
-        cancel_task = group.create_task(orders.cancel("o1"))
+async def test_a_cancellation_waits_for_a_concurrent_confirmation_and_starts_a_saga(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    async with asyncio.TaskGroup() as group, consuming(orders, shipment_booked(order_id)):
+        cancellation = group.create_task(orders.cancel(order_id))
         await orders.wait_for_lock_waiter()
-    assert cancel_task.result() == "confirmed"
-    assert await orders.event_types("o1") == ["OrderPlaced", "OrderConfirmed", "CancelRequested"]
-    assert (await orders.published_aborts(), (await count_checkouts(orders, "o1"))[0]) == ([], 0)
-    assert [row[0] for row in await orders.rows("SELECT saga FROM sagas")] == ["cancellation"]
+    assert cancellation.result() == "confirmed"
+    assert await orders.event_types(order_id) == ["OrderPlaced", "OrderConfirmed", "CancelRequested"]
+    assert (await published_aborts(orders), await saga_names(orders)) == ([], ["cancellation"])
+    assert await checkout_state(orders, order_id) == "ended ShipmentBooked"
 
 
-async def test_confirmation_waits_for_a_concurrent_cancel_and_is_rejected(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    cancel = RequestOrderCancellation("o1", "rain", "cancel-o1", b"", NOON)
-    async with asyncio.TaskGroup() as group, orders.database.transaction() as connection:
-        await execute_commands(orders.uow_factory.join(connection), [cancel])
-        confirm_task = group.create_task(orders.consume(shipment_booked("o1")))
+async def test_a_confirmation_waits_for_a_concurrent_cancellation_and_is_ignored(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    async with asyncio.TaskGroup() as group, orders.service.transaction() as tx:
+        await lock_checkouts(tx, [order_id])
+        (await tx.load(Order, order_id)).request_cancel("rain", tx.now)
+        group.create_task(consume(orders, shipment_booked(order_id)))
         await orders.wait_for_lock_waiter()
-    assert confirm_task.done()
-    assert await orders.event_types("o1") == ["OrderPlaced", "CancelRequested"]
-    assert await orders.published_aborts() == ["o1 cancel-requested"]
-
-
-@pytest.mark.parametrize("coordination", [ORCHESTRATED, TCC])
-async def test_coordinated_checkout_publishes_no_abort_event(coordination: str, orders: OrderHarness) -> None:
-    await orders.place("o1", coordination)
-    await orders.cancel("o1")
-    assert await orders.outbox_events() == []
+    assert await orders.event_types(order_id) == ["OrderPlaced", "CancelRequested"]
+    assert await published_aborts(orders) == [(order_id, "cancel-requested")]

@@ -5,144 +5,122 @@ import logging
 
 import pytest
 
-from order.coordination import choreography_timeouts
-from order.domain import CHOREOGRAPHED, TCC
-from tests.integration.order.harness import OrderHarness, shipment_booked, stock_deducted, stock_returned
+from dockyard.runtime.ids import min_id_at
+from order import choreography_timeouts
+from tests.integration.order.choreography_harness import (
+    checkout_log,
+    checkout_state,
+    consume,
+    consuming,
+    expire_deadlines,
+    handle_stalled,
+    published_aborts,
+    shipment_booked,
+    stock_deducted,
+    stock_returned,
+)
+from tests.integration.order.harness import TRACEPARENT, OrderHarness
 
-AFTER_DEDUCTION = "timed out waiting for the next event after StockDeducted"
+INSERT_CHECKOUT = """
+    WITH checkout AS (
+        INSERT INTO choreographies
+               (order_id, status, parked_reason, traceparent, started_at, deadline_at, last_progress_at)
+        VALUES ($1, $2::text, CASE $2 WHEN 'parked' THEN 'stalled' ELSE '' END, '', now(), now(),
+                now() - make_interval(days => $3)))
+    INSERT INTO choreography_log (order_id, at, event, detail) VALUES ($1, now(), 'StockDeducted', '')
+"""
 
 
-async def test_checkout_within_its_deadline_is_not_aborted(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.place("o2", TCC)
-    assert await orders.timeout_monitor.handle_stalled() == 0
-    assert await orders.choreography_state("o1") == "running"
+async def deadline_seconds(orders: OrderHarness) -> float:
+    ((seconds,),) = await orders.rows("SELECT extract(epoch FROM deadline_at - last_progress_at) FROM choreographies")
+    return float(seconds)
 
 
-async def test_deadline_uses_the_setting_and_the_database_clock(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    ((seconds, is_in_future),) = await orders.rows(
-        "SELECT extract(epoch FROM deadline_at - last_progress_at)::float, deadline_at > now() FROM choreographies"
-    )
-    assert (seconds, is_in_future) == (30.0, True)
+async def parked_reason(orders: OrderHarness, order_id: str) -> str:
+    ((reason,),) = await orders.rows("SELECT parked_reason FROM choreographies WHERE order_id = $1", order_id)
+    return str(reason)
 
 
-async def test_stalled_checkout_is_aborted_and_published_once(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.consume(stock_deducted("o1"))
-    await orders.expire_deadlines("o1")
-    assert await orders.timeout_monitor.handle_stalled() == 1
-    assert await orders.published_aborts() == ["o1 checkout-timed-out"]
-    assert await orders.choreography_state("o1") == "aborted CheckoutAborted"
-    assert await orders.event_types("o1") == ["OrderPlaced", "CheckoutAborted"]
+async def stall(orders: OrderHarness, *order_ids: str) -> None:
+    await expire_deadlines(orders, *order_ids)
+    assert await handle_stalled(orders) == len(order_ids)
+
+
+async def test_a_stalled_checkout_is_aborted_once_in_its_own_trace(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    assert (await handle_stalled(orders), await deadline_seconds(orders)) == (0, 30)
+    await stall(orders, order_id)
+    assert await published_aborts(orders) == [(order_id, "checkout-timed-out")]
+    assert await checkout_state(orders, order_id) == "aborted CheckoutAborted"
+    ((traceparent,),) = await orders.rows("SELECT traceparent FROM outbox WHERE topic = 'checkouts'")
+    assert traceparent == TRACEPARENT
     # Compensation gets a longer deadline, so that an unavailable participant has time to recover.
-    assert await orders.timeout_monitor.handle_stalled() == 0
-    ((seconds,),) = await orders.rows(
-        "SELECT extract(epoch FROM deadline_at - last_progress_at)::float FROM choreographies"
-    )
-    assert seconds == 300.0
+    assert (await handle_stalled(orders), await deadline_seconds(orders)) == (0, 300)
 
 
-async def test_aborted_checkout_cannot_confirm_and_ends_when_stock_is_returned(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.expire_deadlines("o1")
-    await orders.timeout_monitor.handle_stalled()
-    await orders.consume(shipment_booked("o1"))
-    assert await orders.status("o1") == "pending"
-    await orders.consume(stock_returned("o1", "checkout-timed-out"))
-    assert (await orders.status("o1"), await orders.choreography_state("o1")) == (
-        "rejected checkout-timed-out",
-        "ended StockReturned",
-    )
+async def test_an_aborted_checkout_cannot_confirm_and_ends_when_the_stock_is_returned(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    await stall(orders, order_id)
+    await consume(orders, shipment_booked(order_id), stock_returned(order_id, "checkout-timed-out"))
+    assert await orders.event_types(order_id) == ["OrderPlaced", "CheckoutAborted", "OrderRejected"]
+    assert await checkout_state(orders, order_id) == "ended StockReturned"
 
 
-async def abort_and_park(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    for _ in range(2):
-        await orders.expire_deadlines("o1")
-        assert await orders.timeout_monitor.handle_stalled() == 1
-
-
-async def test_stalled_compensation_is_parked_with_a_reason(
+async def test_a_stalled_compensation_is_parked_until_an_event_arrives(
     orders: OrderHarness, caplog: pytest.LogCaptureFixture
 ) -> None:
-    await abort_and_park(orders)
+    order_id = await orders.place()
+    await stall(orders, order_id)
+    await stall(orders, order_id)
     reason = "timed out waiting for the next event after CheckoutAborted"
-    assert await orders.choreography_state("o1") == "parked CheckoutAborted"
-    assert await orders.choreography_log("o1") == [f"Parked {reason}"]
-    assert await orders.queries.get_parked_reason("o1") == reason
+    assert await parked_reason(orders, order_id) == reason
+    assert await checkout_log(orders, order_id) == [f"Parked {reason}"]
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
-    assert (error.__dict__["order_id"], error.__dict__["reason"]) == ("o1", reason)
-    # A parked checkout does not time out again. It waits for an operator or a new event.
-    await orders.expire_deadlines("o1")
-    assert await orders.timeout_monitor.handle_stalled() == 0
+    assert (vars(error)["order_id"], vars(error)["reason"]) == (order_id, reason)
+    assert await handle_stalled(orders) == 0
+    await consume(orders, stock_deducted(order_id))
+    assert await checkout_state(orders, order_id) == "aborted StockDeducted"
 
 
-async def test_unreadable_order_is_parked_without_blocking_others(orders: OrderHarness) -> None:
-    for order_id in ("unreadable", "o1"):
-        await orders.place(order_id)
-    await orders.append_unknown_event("unreadable")
-    await orders.expire_deadlines("unreadable", "o1")
-    assert await orders.timeout_monitor.handle_stalled() == 2
-    assert await orders.choreography_state("o1") == "aborted CheckoutAborted"
-    assert await orders.queries.get_parked_reason("unreadable") == (
-        "the checkout stalled and the order's events cannot be read"
-    )
-
-
-async def test_parked_checkout_resumes_on_a_new_event(orders: OrderHarness) -> None:
-    await abort_and_park(orders)
-    await orders.consume(stock_deducted("o1"))
-    assert await orders.choreography_state("o1") == "aborted StockDeducted"
-    assert await orders.queries.get_parked_reason("o1") == ""
-    await orders.consume(stock_returned("o1", "checkout-timed-out"))
-    assert await orders.status("o1") == "rejected checkout-timed-out"
-
-
-async def test_stalled_compensation_of_a_cancelled_order_is_parked(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.cancel("o1")
-    await orders.expire_deadlines("o1")
-    assert await orders.timeout_monitor.handle_stalled() == 1
-    assert await orders.choreography_state("o1") == "parked CheckoutAborted"
-    assert await orders.published_aborts() == ["o1 cancel-requested"]
+async def test_checkouts_that_cannot_be_aborted_are_parked_without_blocking_others(orders: OrderHarness) -> None:
+    unreadable, confirmed, healthy = [await orders.place() for _ in range(3)]
+    await orders.append_unknown_event(unreadable)
+    await consume(orders, shipment_booked(confirmed))
+    await orders.rows("UPDATE choreographies SET status = 'running'")
+    await stall(orders, unreadable, confirmed, healthy)
+    assert await checkout_state(orders, healthy) == "aborted CheckoutAborted"
+    assert "events cannot be read" in await parked_reason(orders, unreadable)
+    assert "cannot be aborted: the order is confirmed" in await parked_reason(orders, confirmed)
 
 
 async def test_stalled_checkouts_are_handled_in_bounded_batches(
     orders: OrderHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(choreography_timeouts, "BATCH_SIZE_MAX", 2)
-    order_ids = [f"o{number}" for number in range(3)]
-    for order_id in order_ids:
-        await orders.place(order_id)
-    await orders.expire_deadlines(*order_ids)
-    assert [await orders.timeout_monitor.handle_stalled() for _ in range(3)] == [2, 1, 0]
-    assert sorted(await orders.published_aborts()) == [f"{order_id} checkout-timed-out" for order_id in order_ids]
+    await expire_deadlines(orders, *[await orders.place() for _ in range(3)])
+    assert [await handle_stalled(orders) for _ in range(3)] == [2, 1, 0]
 
 
-async def test_checkout_locked_by_a_consumer_is_not_aborted(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.expire_deadlines("o1")
-    async with orders.database.transaction() as connection:
-        await orders.checkout_handler.apply(connection, [stock_deducted("o1")])
-        assert await orders.timeout_monitor.handle_stalled() == 0
-    assert await orders.timeout_monitor.handle_stalled() == 0
-    assert await orders.choreography_state("o1") == "running StockDeducted"
+async def test_a_checkout_that_a_consumer_has_locked_is_not_aborted(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    await expire_deadlines(orders, order_id)
+    async with consuming(orders, stock_deducted(order_id)):
+        assert await handle_stalled(orders) == 0
+    assert await handle_stalled(orders) == 0
 
 
 async def test_two_replicas_abort_each_checkout_once(orders: OrderHarness, replica: OrderHarness) -> None:
-    order_ids = [f"o{number}" for number in range(10)]
-    for order_id in order_ids:
-        await orders.place(order_id, CHOREOGRAPHED)
-    await orders.expire_deadlines(*order_ids)
-    counts = await asyncio.gather(orders.timeout_monitor.handle_stalled(), replica.timeout_monitor.handle_stalled())
-    assert sum(counts) + await orders.timeout_monitor.handle_stalled() == 10
-    assert sorted(await orders.published_aborts()) == [f"{order_id} checkout-timed-out" for order_id in order_ids]
+    order_ids = [await orders.place() for _ in range(10)]
+    await expire_deadlines(orders, *order_ids)
+    counts = await asyncio.gather(handle_stalled(orders), handle_stalled(replica))
+    assert sum(counts) + await handle_stalled(orders) == 10
+    assert sorted(await published_aborts(orders)) == [(order_id, "checkout-timed-out") for order_id in order_ids]
 
 
-async def test_stalled_checkout_of_a_decided_order_is_parked_not_retried(orders: OrderHarness) -> None:
-    await orders.place("o1")
-    await orders.consume(shipment_booked("o1"))
-    await orders.rows("UPDATE choreographies SET status = 'running', deadline_at = now()")
-    assert [await orders.timeout_monitor.handle_stalled(), await orders.timeout_monitor.handle_stalled()] == [1, 0]
-    assert "cannot be aborted: the order is confirmed" in await orders.queries.get_parked_reason("o1")
+async def test_only_checkouts_that_ended_before_the_retention_period_are_purged(orders: OrderHarness) -> None:
+    old_ended, recently_ended, old_parked = (f"{min_id_at('ord', 1000)}{suffix}" for suffix in "abc")
+    for order_id, status, days in ((old_ended, "ended", 91), (recently_ended, "ended", 89), (old_parked, "parked", 91)):
+        await orders.rows(INSERT_CHECKOUT, order_id, status, days)
+    assert await choreography_timeouts.choreography_purge().run_once() == 1
+    for query in ("SELECT order_id FROM choreographies", "SELECT order_id FROM choreography_log"):
+        assert {order_id for (order_id,) in await orders.rows(query)} == {recently_ended, old_parked}

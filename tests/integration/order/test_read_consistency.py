@@ -1,49 +1,47 @@
 """Tests of read-your-writes consistency: an order read is never older than the event position the client sends."""
 
 import asyncio
-import gc
-from collections.abc import AsyncIterator, Sequence
-from datetime import timedelta
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 import pytest
 import pytest_asyncio
 
-from dockyard.errors import IdempotencyKeyReusedError
-from order.domain import OrderLine, PlaceOrder
-from order.handlers import (
-    ConfirmOrder,
-    MarkOrderCancelled,
-    OrderWriteResult,
-    PlaceOrderRequest,
-    RequestOrderCancellation,
-    ResultOrError,
-)
-from shop.events.v1 import events_pb2
+from order.domain import TCC, Order
+from order.read_model import order_view
+from order.schemas import OrderOut
+from shop.events.v1.events_pb2 import ShipmentDispatched
+from shop.topics import SHIPMENTS
+from tests.conftest import DatabaseFactory
+from tests.event_delivery import deliver
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.order.api_harness import NormalisedOrderResponse, OrderApiHarness, OrderClient, open_api
-from tests.integration.order.harness import ADDRESS, NOON, TRACEPARENT, OrderHarness, make_delivery
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.integration.eventsourcing.event_store_helpers import open_transaction
+from tests.integration.order.api_harness import NormalisedOrderResponse, OrderApi, OrderClient, open_api
+from tests.integration.order.harness import (
+    MIGRATIONS,
+    OrderHarness,
+    open_orders,
+)
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 WAIT_SECONDS = 60
 
 
 @pytest_asyncio.fixture
-async def api(orders: OrderHarness) -> AsyncIterator[OrderApiHarness]:
+async def api(orders: OrderHarness) -> AsyncIterator[OrderApi]:
     async with open_api(orders) as api:
         yield api
 
 
 @pytest.fixture(params=["rest", "grpc"])
-def client(api: OrderApiHarness, request: pytest.FixtureRequest) -> OrderClient:
+def client(api: OrderApi, request: pytest.FixtureRequest) -> OrderClient:
     client: OrderClient = getattr(api, request.param)
     return client
 
 
-async def wait_for_order_id(orders: OrderHarness) -> str:
-    """Wait until the test's single order has been stored, and return its id."""
-    await until(lambda: orders.rows("SELECT FROM event_streams"))
-    ((order_id,),) = await orders.rows("SELECT stream_id FROM event_streams")
-    return str(order_id)
+async def finish_cancellation(orders: OrderHarness, order_id: str) -> None:
+    async with orders.service.transaction() as tx:
+        (await tx.load(Order, order_id)).cancel(tx.now)
 
 
 def status_and_version(response: NormalisedOrderResponse) -> tuple[str, int]:
@@ -53,8 +51,8 @@ def status_and_version(response: NormalisedOrderResponse) -> tuple[str, int]:
 async def test_client_reads_its_own_write_after_waiting(orders: OrderHarness, client: OrderClient) -> None:
     async with asyncio.TaskGroup() as group:
         waiter = group.create_task(client.place("key", WAIT_SECONDS))
-        order_id = await wait_for_order_id(orders)
-        await orders.projector.step()
+        order_id = await orders.wait_for_order_id()
+        await orders.project()
         await orders.confirm(order_id)
     response = waiter.result()
     assert status_and_version(response) == ("confirmed", 2)
@@ -68,7 +66,7 @@ async def test_duplicate_request_returns_the_current_order_and_position(
     orders: OrderHarness, client: OrderClient
 ) -> None:
     first = await client.place("key")
-    await orders.projector.step()
+    await orders.project()
     await orders.confirm(first.order_id)
     for wait_seconds in (0, WAIT_SECONDS):
         replay = await client.place("key", wait_seconds)
@@ -79,11 +77,11 @@ async def test_duplicate_request_returns_the_current_order_and_position(
 async def test_client_reads_its_own_cancellation(orders: OrderHarness, client: OrderClient) -> None:
     order_id = (await client.place("key")).order_id
     await orders.confirm(order_id)
-    await orders.projector.step()
+    await orders.project()
     accepted = await client.cancel("cancel", order_id)
     assert status_and_version(accepted) == ("confirmed", 3)
     assert status_and_version(await client.get(order_id, accepted.position)) == ("confirmed", 3)
-    await orders.execute(MarkOrderCancelled(order_id, NOON, TRACEPARENT))
+    await finish_cancellation(orders, order_id)
     for key in ("cancel", "another"):
         response = await client.cancel(key, order_id, WAIT_SECONDS)
         assert status_and_version(response) == ("cancelled", 4)
@@ -96,7 +94,7 @@ async def test_read_position_is_correct_when_another_replica_projects(
     """Check that an order read reports the right event position after another replica has updated the read model."""
     order_id = (await client.place("key")).order_id
     await orders.confirm(order_id)
-    await replica.projector.step()
+    await replica.project()
     fetched = await client.get(order_id)
     listed, position = await client.list_orders()
     assert [status_and_version(fetched), *map(status_and_version, listed)] == [("confirmed", 2)] * 2
@@ -107,15 +105,15 @@ async def test_list_includes_the_position_or_reports_a_stale_read_model(
     orders: OrderHarness, client: OrderClient
 ) -> None:
     order_id = (await client.place("key")).order_id
-    await orders.projector.step()
+    await orders.project()
     await orders.confirm(order_id)
     assert await client.list_orders("2") == ([], "read-model-stale")
     assert [status_and_version(order) for order in (await client.list_orders("1"))[0]] == [("pending", 1)]
-    await orders.projector.step()
+    await orders.project()
     assert [status_and_version(order) for order in (await client.list_orders("2"))[0]] == [("confirmed", 2)]
 
 
-async def test_invalid_position_is_rejected_and_not_echoed(api: OrderApiHarness) -> None:
+async def test_invalid_position_is_rejected_and_not_echoed(api: OrderApi) -> None:
     order_id = (await api.rest.place("key")).order_id
     for position in ("garbage", "-1", "1.1", "1e1", "2", str(2**48), "9" * 40):
         for client in (api.rest, api.grpc):
@@ -133,7 +131,7 @@ async def test_every_read_returns_its_position(orders: OrderHarness, client: Ord
 
 async def test_quarantined_order_is_read_from_its_events(orders: OrderHarness, client: OrderClient) -> None:
     order_id = (await client.place("key")).order_id
-    await orders.projector.step()
+    await orders.project()
     await orders.rows(
         "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)"
         " VALUES ('order_view', $1, 'a bug', now() + interval '1 day')",
@@ -142,31 +140,17 @@ async def test_quarantined_order_is_read_from_its_events(orders: OrderHarness, c
     await orders.confirm(order_id)
     fetched = await client.get(order_id)
     assert (status_and_version(fetched), fetched.position) == (("confirmed", 2), "2")
-    await orders.projector.step()
+    await orders.project()
     assert status_and_version(await client.get(order_id)) == ("confirmed", 2)
     assert [status_and_version(order) for order in (await client.list_orders())[0]] == [("confirmed", 2)]
 
 
-async def test_replaying_events_does_not_regress_the_read_model(
-    orders: OrderHarness, client: OrderClient, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    order_id = (await client.place("key")).order_id
-    await orders.confirm(order_id)
-    await orders.projector.step()
-    monkeypatch.setattr("dockyard.eventsourcing.projection_updater.BATCH_SIZE_MAX", 1)
-    await orders.rows("UPDATE projections SET sequence = 0")
-    for _ in range(2):
-        await orders.projector.step()
-        assert status_and_version(await client.get(order_id)) == ("confirmed", 2)
-    assert await orders.rows("SELECT FROM quarantined_streams") == []
-
-
 async def test_unknown_event_does_not_break_the_list(orders: OrderHarness, client: OrderClient) -> None:
     unreadable, other = (await client.place("unreadable")).order_id, (await client.place("other")).order_id
-    await orders.projector.step()
+    await orders.project()
     await orders.append_unknown_event(unreadable)
     await orders.confirm(other)
-    await orders.projector.step()
+    await orders.project()
     assert (await client.get(unreadable)).error_code == "history-unreadable"
     listed, _ = await client.list_orders()
     assert {order.order_id: status_and_version(order) for order in listed} == {
@@ -175,82 +159,71 @@ async def test_unknown_event_does_not_break_the_list(orders: OrderHarness, clien
     }
 
 
-async def test_wait_timeout_returns_the_order_as_another_replica_left_it(
-    orders: OrderHarness, replica: OrderHarness
-) -> None:
-    async def place(requests: Sequence[PlaceOrderRequest]) -> Sequence[ResultOrError]:
-        outcomes = await orders.handlers.place(requests)
-        await replica.confirm(requests[0].command.order_id)
-        return outcomes
-
-    async with open_api(orders, place_handler=place) as api:
-        assert status_and_version(await api.rest.place("key", 1)) == ("confirmed", 2)
-
-
-async def test_wait_timeout_starts_when_the_request_arrives(orders: OrderHarness) -> None:
-    clock = ManualClock()
-
-    async def place(requests: Sequence[PlaceOrderRequest]) -> Sequence[ResultOrError]:
-        clock.advance(WAIT_SECONDS)
-        return await orders.handlers.place(requests)
-
-    async with open_api(orders, clock, place) as api, asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        assert status_and_version(await api.rest.place("key", WAIT_SECONDS)) == ("pending", 1)
-
-
 async def test_cancel_key_cannot_be_reused_for_another_order(orders: OrderHarness, client: OrderClient) -> None:
     first_id, other = (await client.place("one")).order_id, (await client.place("other")).order_id
     assert not (await client.cancel("cancel", first_id)).error_code
     assert (await client.cancel("cancel", other)).error_code == "idempotency-key-reused"
     assert await orders.event_types(other) == ["OrderPlaced"]
-    # The key is rejected even if the two requests have the same fingerprint.
-    cancels = [RequestOrderCancellation(order_id, "rain", "same", b"same", NOON) for order_id in (first_id, other)]
-    (first,), (second,) = [await orders.handlers.execute([cancel]) for cancel in cancels]
-    assert isinstance(first, OrderWriteResult)
-    assert isinstance(second, IdempotencyKeyReusedError)
 
 
-async def test_duplicate_of_an_in_progress_request_is_rejected(orders: OrderHarness) -> None:
-    arrived, release = asyncio.Event(), asyncio.Event()
-
-    async def place(requests: Sequence[PlaceOrderRequest]) -> Sequence[ResultOrError]:
-        arrived.set()
-        await release.wait()
-        return await orders.handlers.place(requests)
-
-    async with open_api(orders, place_handler=place) as api, asyncio.TaskGroup() as group:
-        first = group.create_task(api.rest.place("key"))
-        await arrived.wait()
-        assert (await api.rest.place("key")).error_code == "request-in-progress"
-        release.set()
-    assert status_and_version(first.result()) == ("pending", 1)
-    gc.collect()  # Triggers a warning if a coroutine was never awaited.
+@asynccontextmanager
+async def blocked_order(orders: OrderHarness, client: OrderClient, wait_seconds: int = 0) -> AsyncIterator[None]:
+    """Keep a request to place an order in flight during the block, and check that it then succeeds."""
+    async with asyncio.TaskGroup() as group, open_transaction(orders.url, "LOCK TABLE event_streams"):
+        request = group.create_task(client.place("key", wait_seconds))
+        await orders.wait_for_lock_waiter()
+        yield
+    assert status_and_version(request.result()) == ("pending", 1)
 
 
-async def test_batched_duplicates_each_get_their_own_order(orders: OrderHarness) -> None:
-    lamps = (OrderLine("lamp", 1),)
-
-    def make_request(number: int, attempt: int) -> PlaceOrderRequest:
-        command = PlaceOrder(f"ord_{number}_{attempt}", "ada", lamps, "tok_ok", ADDRESS, "orchestrated", NOON)
-        return PlaceOrderRequest(command, f"key-{number}", b"", TRACEPARENT)
-
-    await orders.handlers.place([make_request(number, 1) for number in range(3)])
-    replay = await orders.handlers.place([make_request(number, 2) for number in (2, 3, 0, 1)])
-    assert [outcome.order.order_id for outcome in replay if isinstance(outcome, OrderWriteResult)] == [
-        "ord_2_1", "ord_3_2", "ord_0_1", "ord_1_1",
-    ]  # fmt: skip
+async def test_duplicate_of_an_in_progress_request_is_rejected(orders: OrderHarness, api: OrderApi) -> None:
+    async with blocked_order(orders, api.rest):
+        assert (await api.grpc.place("key")).error_code == "request-in-progress"
 
 
-async def test_as_of_time_skips_no_event_despite_clock_skew(orders: OrderHarness) -> None:
-    """Check that reading an order at a past time skips no event when its dispatch is dated before its confirmation."""
-    await orders.place("ord_1", "tcc")
-    await orders.execute(ConfirmOrder("ord_1", NOON + timedelta(minutes=5), TRACEPARENT))
-    dispatched = events_pb2.ShipmentDispatched(order_id="ord_1", shipment_id="shp_1")
-    dispatched.at.FromDatetime(NOON + timedelta(minutes=2))
-    async with orders.database.transaction() as connection:
-        after_commit = await orders.shipment_handler.apply(connection, [make_delivery(dispatched)])
-    assert after_commit is not None
-    after_commit()
-    assert [order.status for order in orders.commits[-1].orders] == ["shipped"], "the commit listener must be called"
-    order, _ = await orders.queries.get_as_of("ord_1", time=NOON + timedelta(minutes=3))
-    assert (order.status, order.version) == ("shipped", 3)
+async def test_wait_timeout_starts_when_the_request_arrives(make_database: DatabaseFactory) -> None:
+    clock = ManualClock()
+    async with (
+        open_orders(await make_database("order", MIGRATIONS), clock=clock) as orders,
+        open_api(orders) as api,
+        asyncio.timeout(WAIT_TIMEOUT_SECONDS),
+        blocked_order(orders, api.rest, WAIT_SECONDS),
+    ):
+        clock.advance(WAIT_SECONDS)
+
+
+async def test_read_model_equals_the_events_before_and_after_a_rebuild(orders: OrderHarness, api: OrderApi) -> None:
+    order_ids = [await orders.place(TCC, sku) for sku in ("lamp", "lamp", "lamp", "unknown")]
+    await orders.project()
+    shipped, cancelled = order_ids[:2]
+    for order_id in (shipped, cancelled):
+        await orders.confirm(order_id)
+    await deliver(orders.service, SHIPMENTS, (shipped, ShipmentDispatched(order_id=shipped, shipment_id="shp_1")))
+    await orders.cancel(cancelled)
+    await finish_cancellation(orders, cancelled)
+    await orders.project()
+    replayed = [OrderOut.model_validate(await orders.repository.get(order_id)) for order_id in reversed(order_ids)]
+    assert [order.status for order in replayed] == ["rejected", "pending", "cancelled", "shipped"]
+    assert await orders.rows("SELECT stream_id FROM snapshots") == [(cancelled,)]
+
+    first = (await api.rest.client.get("/v1/orders", params={"page_size": 3})).json()
+    await orders.rows("DELETE FROM order_view")
+    while not (await order_view.rebuild("key")).is_done:
+        pass
+    second = (await api.rest.client.get("/v1/orders", params={"page_token": first["next_page_token"]})).json()
+    assert OrderOut.from_objects(first["orders"] + second["orders"]) == replayed
+    assert OrderOut.from_objects((await api.rest.client.get("/v1/orders")).json()["orders"]) == replayed
+
+
+async def test_version_1_of_cancel_rejected_is_still_readable(orders: OrderHarness) -> None:
+    order_id = await orders.place(TCC)
+    await orders.confirm(order_id)
+    await orders.cancel(order_id)
+    await orders.rows(
+        "INSERT INTO events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)"
+        " VALUES ($1, 'Order', 4, 'CancelRejected', 1, $2, '', now())",
+        order_id,
+        '{"reason": "already-dispatched", "at": "2026-01-31T12:00:00Z"}',
+    )
+    assert (await orders.repository.history(order_id))[-1].data.code == "already-dispatched"
+    assert (await orders.repository.get(order_id)).cancel_requested == ""

@@ -8,9 +8,10 @@ from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMo
 from dockyard.db.database import Database
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.runtime.clock import SystemClock
+from dockyard.saga.runtime import SAGA_BACKLOG
 from dockyard.telemetry import metrics, names
 from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
-from order.adapters.backlog_queries import BACKLOG_QUERIES as ORDER
+from order.choreography_timeouts import CHOREOGRAPHY_BACKLOG
 from payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
 from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
@@ -18,7 +19,7 @@ from tests.shop_system import migrations_of
 
 CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int]]] = {
     "order": (
-        ORDER,
+        (SAGA_BACKLOG, CHOREOGRAPHY_BACKLOG),
         (
             """
             INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at,

@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 
 from dockyard.choreography import ActionRule, Publish, Rule
 from dockyard.participant.barrier import ExecutionMode, Operation
-from order.domain import Order
 from shop.checkout_events import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS
 from tests.shop_choreography import RULES
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.invariants import find_violation
+from tests.unit.checkout_model_checking.order_state_transitions import OrderState
 from tests.unit.checkout_model_checking.participant_model import (
     NO_RESPONSE,
     REJECTED,
@@ -95,7 +95,7 @@ class ChoreographyModelState(NamedTuple):
     `deferred` contains the events that the payment service has consumed but not yet processed.
     """
 
-    order: Order
+    order: OrderState
     participants: tuple[ParticipantState, ...]
     outboxes: tuple[tuple[str, ...], ...]
     streams: tuple[tuple[str, ...], ...]

@@ -13,6 +13,7 @@ from itertools import product
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.saga import state_machine
+from dockyard.saga.calls import Decision, LocalCall, RemoteCall
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -36,8 +37,6 @@ from dockyard.saga.state_machine import (
     UndoStepInstruction,
     WriteLogInstruction,
 )
-from order.domain import Order
-from order.saga import to_checkout_input
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.coordinator_model_state import (
     WAITING,
@@ -51,6 +50,7 @@ from tests.unit.checkout_model_checking.coordinator_model_state import (
 )
 from tests.unit.checkout_model_checking.invariants import INVARIANTS, Invariant, find_violation
 from tests.unit.checkout_model_checking.network_model import ORDER, PARTICIPANTS, CommandMessage, MessageBitRegistry
+from tests.unit.checkout_model_checking.order_state_transitions import OrderState
 from tests.unit.checkout_model_checking.participant_model import (
     DONE,
     NO_RESPONSE,
@@ -62,7 +62,6 @@ from tests.unit.checkout_model_checking.participant_model import (
 
 CHECKOUT, CANCELLATION = 0, 1
 PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
-CHECKOUT_INPUT = to_checkout_input(order_state_transitions.PLACED)
 STOPPED = PARKED | {SagaPhase.ENDED}
 
 
@@ -75,7 +74,7 @@ class ProtocolOverrides:
 
     next_actions: Callable[[SagaPlan, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
-    resolve: Callable[[Order], tuple[Order, TransactionOutcome]] = order_state_transitions.resolve
+    resolve: Callable[[OrderState], tuple[OrderState, TransactionOutcome]] = order_state_transitions.resolve
     logs_the_decision: bool = True
     queries_coordinator_on_expiry: bool = True
     invariants: Sequence[Invariant] = INVARIANTS
@@ -240,10 +239,11 @@ class CoordinatorModel:
     def _cancel(self, node: CoordinatorModelState) -> Iterator[tuple[str, CoordinatorModelState]]:
         if not node.budget.cancels:
             return
-        order: Order = self.orders[node.order]
+        order: OrderState = self.orders[node.order]
         cancelled_order = order_state_transitions.request_cancel(order)
-        if cancelled_order is order:
+        if cancelled_order == order:
             return
+        cancelled_order = order_state_transitions.abort_saga(cancelled_order)
         spent = node._replace(
             order=self.orders(cancelled_order), budget=node.budget._replace(cancels=node.budget.cancels - 1)
         )
@@ -326,14 +326,14 @@ class CoordinatorModel:
         saga = self._sagas[saga_index]
         assert saga is not None
         step = saga.step(action.step)
-        make = step.do if isinstance(action, RunStepInstruction) else step.compensation
-        assert make is not None
-        command = make("", CHECKOUT_INPUT, {})
-        if command.participant == "order":
-            return self._network.bit(CommandMessage(ORDER, Operation.DO, ExecutionMode.IMMEDIATE, command.name))
-        return self._network.bit(
-            CommandMessage(PARTICIPANTS.index(command.participant), command.operation, command.mode, command.name)
-        )
+        is_undo = isinstance(action, UndoStepInstruction)
+        call = step.compensation if is_undo else step.do
+        if isinstance(call, LocalCall):
+            command = _order_command(saga_index, call, is_undo=is_undo)
+            return self._network.bit(CommandMessage(ORDER, Operation.DO, ExecutionMode.IMMEDIATE, command))
+        assert isinstance(call, RemoteCall)
+        participant = PARTICIPANTS.index(call.action.participant)
+        return self._network.bit(CommandMessage(participant, call.operation, call.mode, call.key))
 
     def _write_log(
         self, node: CoordinatorModelState, saga_index: int, index: int, run: CoordinatorRunState
@@ -365,7 +365,7 @@ class CoordinatorModel:
         return self._rules.next_actions(saga, self.states[state])
 
     def _deliver_to_order(self, message: CommandMessage, order: int) -> list[tuple[str, int, str]]:
-        changed, accepted = order_state_transitions.handle_command(self.orders[order], message.name)
+        changed, accepted = order_state_transitions.run_local_step(self.orders[order], message.name)
         result = DONE if accepted else REJECTED
         return [(f"{message.name} arrives: {result}", self.orders(changed), result)]
 
@@ -438,12 +438,12 @@ class CoordinatorModel:
         if any(phase in PARKED for phase in phases):
             return "" if node.budget.resumes else "parked"
         pending = any(self.participants[participant].is_pending for participant in node.participants)
-        order: Order = self.orders[node.order]
+        order: OrderState = self.orders[node.order]
         ended = order.is_decided and all(phase is SagaPhase.ENDED for phase in phases)
         return order.status.value if ended and not pending else ""
 
     def describe(self, node: CoordinatorModelState) -> str:
-        order: Order = self.orders[node.order]
+        order: OrderState = self.orders[node.order]
         logs = [self.states[saga_node.log].phase.value for saga_node in node.sagas]
         running = [[self.states[run.state].phase.value for run in saga_node.runs] for saga_node in node.sagas]
         requests = f"{order.cancel_requested}{order.abort_code}" or "no cancel or abort"
@@ -452,6 +452,16 @@ class CoordinatorModel:
             for name, participant in zip(PARTICIPANTS, node.participants, strict=True)
         )
         return f"order {order.status} ({requests}), log {logs}, running {running}; {participants}"
+
+
+def _order_command(saga_index: int, call: LocalCall, *, is_undo: bool) -> str:
+    """Return the name of what a local step of the production sagas does to the order."""
+    if call.handler is None:
+        return "accept-order"
+    if saga_index == CANCELLATION:
+        return "reject-cancel" if is_undo else "mark-cancelled"
+    assert call.decision is (Decision.ABORT if is_undo else Decision.COMMIT)
+    return "reject-order" if is_undo else "confirm-order"
 
 
 def _describe_participant(participant: ParticipantState) -> str:

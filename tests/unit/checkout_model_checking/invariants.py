@@ -5,14 +5,15 @@ Each function returns a description of the violation, or an empty string. G2 to 
 
 from collections.abc import Callable, Sequence
 
-from order.domain import Order, OrderStatus
+from order.domain import OrderStatus
 from shipping.domain import ShipmentStatus as Record
+from tests.unit.checkout_model_checking.order_state_transitions import OrderState
 from tests.unit.checkout_model_checking.participant_model import ParticipantState
 
-Invariant = Callable[[Order, Sequence[ParticipantState]], str]
+Invariant = Callable[[OrderState, Sequence[ParticipantState]], str]
 
 
-def each_effect_happens_at_most_once(order: Order, participants: Sequence[ParticipantState]) -> str:
+def each_effect_happens_at_most_once(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if a checkout step or compensation was applied twice, or else "" (G2)."""
     return _report_if_any(
         participants,
@@ -21,7 +22,7 @@ def each_effect_happens_at_most_once(order: Order, participants: Sequence[Partic
     )
 
 
-def no_action_after_its_compensation(order: Order, participants: Sequence[ParticipantState]) -> str:
+def no_action_after_its_compensation(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if a checkout step is in effect after its compensation ran, or else "" (G6)."""
     return _report_if_any(
         participants,
@@ -30,7 +31,7 @@ def no_action_after_its_compensation(order: Order, participants: Sequence[Partic
     )
 
 
-def confirmed_order_has_every_effect(order: Order, participants: Sequence[ParticipantState]) -> str:
+def confirmed_order_has_every_effect(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if a confirmed, uncancelled order lacks its charge or booking, or else "" (G3)."""
     if order.status is not OrderStatus.CONFIRMED or order.cancel_requested:
         return ""
@@ -41,7 +42,7 @@ def confirmed_order_has_every_effect(order: Order, participants: Sequence[Partic
     )
 
 
-def aborted_order_has_no_effect(order: Order, participants: Sequence[ParticipantState]) -> str:
+def aborted_order_has_no_effect(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if a rejected or cancelled order still has a hold, charge or booking (G4).
 
     `aborted_order_has_nothing_prepared` covers prepared transactions.
@@ -53,7 +54,7 @@ def aborted_order_has_no_effect(order: Order, participants: Sequence[Participant
     )
 
 
-def aborted_order_has_nothing_prepared(order: Order, participants: Sequence[ParticipantState]) -> str:
+def aborted_order_has_nothing_prepared(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if a rejected or cancelled order still has a prepared transaction, or else ""."""
     return (
         _report_if_any(
@@ -64,13 +65,13 @@ def aborted_order_has_nothing_prepared(order: Order, participants: Sequence[Part
     )
 
 
-def nothing_is_final_before_the_decision(order: Order, participants: Sequence[ParticipantState]) -> str:
+def nothing_is_final_before_the_decision(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if a reservation (hold) was made final before its order was confirmed, or else ""."""
     decided = order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED, OrderStatus.CANCELLED}
     return "" if decided else _report_if_any(participants, _was_made_final, "a hold was confirmed before its order")
 
 
-def holds_are_all_confirmed_or_all_released(order: Order, participants: Sequence[ParticipantState]) -> str:
+def holds_are_all_confirmed_or_all_released(order: OrderState, participants: Sequence[ParticipantState]) -> str:
     """Return a violation message if one of an order's reservations is confirmed and another released, or else "".
 
     A confirmed order that its customer cancels is exempt.
@@ -96,7 +97,7 @@ INVARIANTS: Sequence[Invariant] = (
 
 
 def find_violation(
-    order: Order, participants: Sequence[ParticipantState], invariants: Sequence[Invariant] = INVARIANTS
+    order: OrderState, participants: Sequence[ParticipantState], invariants: Sequence[Invariant] = INVARIANTS
 ) -> str:
     """Return the description of the first violated invariant, or an empty string if all invariants hold."""
     return next((problem for invariant in invariants if (problem := invariant(order, participants))), "")
@@ -108,7 +109,7 @@ def _report_if_any(
     return problem if any(is_wrong(participant) for participant in participants) else ""
 
 
-def _is_aborted(order: Order) -> bool:
+def _is_aborted(order: OrderState) -> bool:
     return order.status in {OrderStatus.REJECTED, OrderStatus.CANCELLED}
 
 

@@ -1,90 +1,95 @@
 """Pure functions that give the model checker an order's next state after a command, cancel or outcome query.
 
-The production domain code makes the decisions.
+The production aggregate makes the order's decisions. The saga's decision is modelled after `dockyard.saga.decisions`.
 """
 
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from copy import deepcopy
 from datetime import UTC, datetime
 from functools import cache
+from typing import NamedTuple
 
-from msgspec.structs import replace
-
-from dockyard.errors import ConflictError, RejectedError
+from dockyard import ConflictError, RejectedError
 from dockyard.participant.transaction_outcome import TransactionOutcome
-from order import domain
-from order.domain import Address, Order, OrderPlaced, OrderStatus, PricedLine
+from dockyard.saga.calls import Decision
+from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest, OrderStatus
 from shop.money import Money
 
 AT = datetime(2024, 5, 17, tzinfo=UTC)
-LAMP = Money(4900, "EUR")
-PLACED = domain.create_order(
-    OrderPlaced(
-        order_id="o1",
-        customer_id="ada",
-        lines=(PricedLine("lamp", 1, LAMP),),
-        total=LAMP,
-        ship_to=Address("Ada", "Quay 1", "Hamburg", "20095", "DE"),
-        coordination=domain.ORCHESTRATED,
-        at=AT,
-    )
-)
+REQUEST = OrderRequest("ada", (OrderLine("lamp", 1),), Address("Ada", "Quay 1", "Hamburg", "20095", "DE"), ORCHESTRATED)
+NEW_ORDER = Order.place("o1", REQUEST, {"lamp": Money(4900, "EUR")}, AT)
+
+COMMANDS: Mapping[str, Callable[[Order], object]] = {
+    "accept-order": lambda order: None,
+    "confirm-order": lambda order: order.confirm(AT),
+    "reject-order": lambda order: order.close_unconfirmed("rejected", "", AT),
+    "mark-cancelled": lambda order: order.cancel(AT),
+    "reject-cancel": lambda order: order.reject_cancel("rejected", "", AT),
+}
 
 
-def apply_event(order: Order, event: domain.OrderChangeEvent | None) -> Order:
-    """Return a modelled order with a domain event applied. Its version stays 1, so equivalent states compare equal."""
-    return order if event is None else replace(domain.evolve(order, event), version=1)
+class OrderState(NamedTuple):
+    """The attributes of an order that its rules depend on, and the decision in its checkout saga's row."""
+
+    status: OrderStatus = OrderStatus.PENDING
+    cancel_requested: str = ""
+    abort_code: str = ""
+    decision: Decision = Decision.OPEN
+
+    @property
+    def is_decided(self) -> bool:
+        return self.status is not OrderStatus.PENDING
+
+    def after(self, change: Callable[[Order], object]) -> "OrderState":
+        """Return the state after a method of the production aggregate."""
+        order = deepcopy(NEW_ORDER)
+        order.status, order.cancel_requested, order.abort_code, _ = self
+        change(order)
+        return OrderState(order.status, order.cancel_requested, order.abort_code, self.decision)
+
+
+PLACED = OrderState()
 
 
 @cache
-def handle_command(order: Order, command: str) -> tuple[Order, bool]:
-    """Return a modelled order after a saga command such as "confirm-order", and whether the command was accepted."""
+def handle_command(order: OrderState, command: str) -> tuple[OrderState, bool]:
+    """Return a modelled order after a command such as "confirm-order", and whether the command was accepted."""
     try:
-        return apply_event(order, _decide(order, command)), True
+        return order.after(COMMANDS[command]), True
     except RejectedError:
         return order, False
 
 
-def _decide(order: Order, command: str) -> domain.OrderChangeEvent | None:
-    match command:
-        case "accept-order":
-            return None
-        case "confirm-order":
-            return domain.confirm(order, AT)
-        case "reject-order":
-            return domain.close_unconfirmed(order, "rejected", "", AT)
-        case "mark-cancelled":
-            return domain.cancel(order, AT)
-        case "reject-cancel":
-            return domain.reject_cancel(order, "rejected", AT)
-        case unknown:
-            raise AssertionError(f"unknown order command {unknown}")
+def run_local_step(order: OrderState, command: str) -> tuple[OrderState, bool]:
+    """Run a command as a saga's local step, which records its decision in the same transaction."""
+    decision = {"confirm-order": Decision.COMMIT, "reject-order": Decision.ABORT}.get(command, order.decision)
+    if order.decision is Decision.ABORT and decision is Decision.COMMIT:
+        return order, False
+    changed, is_accepted = handle_command(order, command)
+    return changed._replace(decision=order.decision or decision) if is_accepted else order, is_accepted
 
 
 @cache
-def request_cancel(order: Order) -> Order:
+def request_cancel(order: OrderState) -> OrderState:
     """Return a modelled order after a cancel request. It is unchanged if the request is too late or a duplicate."""
-    try:
-        return apply_event(order, domain.request_cancel(order, "changed my mind", AT))
-    except ConflictError:
-        return order
+    with suppress(ConflictError):
+        return order.after(lambda aggregate: aggregate.request_cancel("changed my mind", AT))
+    return order
 
 
 @cache
-def resolve(order: Order) -> tuple[Order, TransactionOutcome]:
-    """Answer a participant's query whether to confirm or cancel, and return the modelled order with the answer.
-
-    The query aborts an undecided order.
-    """
-    if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
-        return order, TransactionOutcome.CONFIRM
-    if order.is_decided:
-        return order, TransactionOutcome.CANCEL
-    return abort(order), TransactionOutcome.CANCEL
+def abort(order: OrderState) -> OrderState:
+    """Return a modelled order after its pending checkout is aborted."""
+    return order.after(lambda aggregate: aggregate.abort_checkout("too-late", "", AT))
 
 
-@cache
-def abort(order: Order) -> Order:
-    """Return a modelled order after its checkout is aborted. It is unchanged if the checkout has already finished."""
-    try:
-        return apply_event(order, domain.abort_checkout(order, "too-late", "", AT))
-    except ConflictError:
-        return order
+def abort_saga(order: OrderState) -> OrderState:
+    """Return the state after `Coordinator.abort`, which changes nothing once the saga has a decision."""
+    return abort(order)._replace(decision=Decision.ABORT) if order.decision is Decision.OPEN else order
+
+
+def resolve(order: OrderState) -> tuple[OrderState, TransactionOutcome]:
+    """Answer a participant's query whether to confirm or cancel. The query aborts an undecided saga."""
+    is_committed = order.decision is Decision.COMMIT
+    return abort_saga(order), TransactionOutcome.CONFIRM if is_committed else TransactionOutcome.CANCEL

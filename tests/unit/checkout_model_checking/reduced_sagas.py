@@ -35,5 +35,7 @@ def with_one_attempt(saga: SagaPlan) -> SagaPlan:
     return reduce_saga(saga, pivot_attempts=1)
 
 
-ORCHESTRATED, TCC, TWO_PHASE = reduce_saga(CHECKOUT), reduce_saga(CHECKOUT_TCC), reduce_saga(CHECKOUT_TWO_PHASE)
-CANCELLING = reduce_saga(CANCELLATION)
+ORCHESTRATED, TCC, TWO_PHASE = (
+    reduce_saga(saga.compile().plan) for saga in (CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE)
+)
+CANCELLING = reduce_saga(CANCELLATION.compile().plan)

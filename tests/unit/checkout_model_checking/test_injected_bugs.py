@@ -8,12 +8,12 @@ from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.state_machine import ExecutorInstruction, RunStepInstruction, SagaState
-from order.domain import Order
 from tests.unit.checkout_model_checking import choreography_model, order_state_transitions
 from tests.unit.checkout_model_checking.choreography_model import ChoreographyModel
 from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides
 from tests.unit.checkout_model_checking.coordinator_model_state import FaultBudget
 from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
+from tests.unit.checkout_model_checking.order_state_transitions import OrderState
 from tests.unit.checkout_model_checking.participant_model import ParticipantBehaviour
 from tests.unit.checkout_model_checking.reduced_sagas import ORCHESTRATED, TCC, TWO_PHASE
 
@@ -35,7 +35,7 @@ def _confirms_before_the_decision(saga: SagaPlan, state: SagaState) -> tuple[Exe
     return actions
 
 
-def _cancels_without_logging(order: Order) -> tuple[Order, TransactionOutcome]:
+def _cancels_without_logging(order: OrderState) -> tuple[OrderState, TransactionOutcome]:
     return order, order_state_transitions.resolve(order)[1]
 
 

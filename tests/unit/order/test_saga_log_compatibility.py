@@ -13,7 +13,7 @@ import pytest
 
 from dockyard.saga.log_entries import AnyLogEntry
 from dockyard.saga.state_machine import RunStepInstruction, UndoStepInstruction, fold, next_actions
-from order.saga import INPUT_TYPES, SAGAS
+from order.saga import sagas
 
 RECORDED_LOGS = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
 
@@ -22,16 +22,14 @@ class RecordedSagaLog(msgspec.Struct):
     saga: str
     version: int
     outcome: str
-    input: msgspec.Raw
+    input: Any
     entries: list[AnyLogEntry]
 
 
 @pytest.mark.parametrize("line", RECORDED_LOGS, ids=range(len(RECORDED_LOGS)))
 def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
     recorded = msgspec.json.decode(line, type=RecordedSagaLog)
-    definitions = {(saga.name, saga.version): saga for saga in SAGAS.values()}
-    saga = definitions[recorded.saga, recorded.version]
-    saga_input: Any = msgspec.json.decode(recorded.input, type=INPUT_TYPES[recorded.saga])
+    saga = sagas.sagas[recorded.saga, recorded.version].plan
     for length in range(len(recorded.entries)):
         state = fold(recorded.entries[:length])
         actions = next_actions(saga, state)
@@ -40,7 +38,7 @@ def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
             if isinstance(action, RunStepInstruction | UndoStepInstruction):
                 step = saga.step(action.step)
                 make_command = step.do if isinstance(action, RunStepInstruction) else step.compensation
-                assert make_command is not None and make_command("", saga_input, state.results).name
+                assert make_command is not None and make_command("ord_1", recorded.input, state.results).name
     final_state = fold(recorded.entries)
     assert (final_state.outcome, list(next_actions(saga, final_state))) == (recorded.outcome, [])
 
@@ -50,4 +48,4 @@ def test_every_definition_has_recorded_logs() -> None:
         (recorded.saga, recorded.version)
         for recorded in (msgspec.json.decode(line, type=RecordedSagaLog) for line in RECORDED_LOGS)
     }
-    assert covered >= {(saga.name, saga.version) for saga in SAGAS.values()}
+    assert covered >= sagas.sagas.keys()

@@ -1,0 +1,79 @@
+"""The limits on new orders: a rate limit per customer, admission control, and grouping into cohorts.
+
+An order holds its admission slot from before it is stored until its checkout ends. See ADR 30 and ADR 37.
+"""
+
+import asyncio
+
+from dockyard import ServiceContext, UnavailableError
+from dockyard.resilience import AdmissionController, Backpressure, RateLimitPolicy
+from dockyard.runtime import CohortScheduler, reported_lags
+from order.domain import OrderStatus
+from order.service import orders, service
+from shop.topics import CHECKOUTS, ORDERS
+
+RATE_LIMIT_WINDOW_SECONDS = 10
+# A slot expires after this many times the latency target, so there is no need to follow its checkout any longer.
+SLOT_EXPIRY_FACTOR = 2
+
+# Maximum lag per component before backpressure rejects new orders. A checkout takes a second or two unless a
+# participant is unavailable. Messages are retained until consumed: at 500 orders per second, five minutes of them are a
+# few hundred megabytes.
+MESSAGE_LAG_SECONDS_MAX = 300.0
+LAG_SECONDS_MAX = {
+    "stalled sagas": 8.0,
+    "outbox": MESSAGE_LAG_SECONDS_MAX,
+    **{
+        f"consumer {subscriber}-{topic.name}": MESSAGE_LAG_SECONDS_MAX
+        for topic in (ORDERS, CHECKOUTS)
+        for subscriber in topic.subscribers
+    },
+}
+
+
+def order_rate() -> RateLimitPolicy:
+    """Return the number of orders that one customer may place per window."""
+    return RateLimitPolicy("orders", service.settings.rate_limit_orders_per_10s, RATE_LIMIT_WINDOW_SECONDS)
+
+
+def _create_controller(context: ServiceContext) -> AdmissionController:
+    return context.safeguards.admission(
+        "orders",
+        capacity=service.settings.orders_in_flight_max,
+        latency_seconds_max=service.settings.order_latency_target_seconds,
+        clock=context.clock,
+        backpressure=Backpressure("orders", LAG_SECONDS_MAX, reported_lags()),
+    )
+
+
+service.admission_control(_create_controller, reject_early=["POST /v1/orders"])
+cohorts = service.resource(lambda context: CohortScheduler(context.clock.monotonic, lambda: context.membership.size))
+
+
+class SlotReleaser:
+    """A background task that frees each order's admission slot when its checkout ends, on whichever replica."""
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._new_order_ids: asyncio.Queue[str] = asyncio.Queue()
+        context.add_task(self.run)
+
+    def release_when_decided(self, order_id: str) -> None:
+        self._new_order_ids.put_nowait(order_id)
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            while True:
+                group.create_task(self._release(await self._new_order_ids.get()))
+
+    async def _release(self, order_id: str) -> None:
+        timeout_seconds = SLOT_EXPIRY_FACTOR * service.settings.order_latency_target_seconds
+        try:
+            order = await orders.wait_for(order_id, lambda order: order.is_decided, timeout_seconds)
+        except UnavailableError:
+            return  # The slot expires.
+        if order.is_decided:
+            # A rejected order may have skipped most of the checkout, so its latency is not typical.
+            service.admission.release(order_id, sample=order.status is OrderStatus.CONFIRMED)
+
+
+slots = service.resource(SlotReleaser)

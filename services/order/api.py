@@ -1,0 +1,229 @@
+"""The public REST API: placing, reading and cancelling orders, and reading products."""
+
+import json
+from datetime import datetime
+from typing import Annotated
+
+import msgspec
+from fastapi import APIRouter, Depends, Header, Query, Request, Response
+from pydantic import Field
+
+from dockyard.eventsourcing import parse_position
+from dockyard.http import (
+    PAGE_SIZE,
+    PAGE_SIZE_MAX,
+    IdempotencyKey,
+    OpenApiResponseHeader,
+    PageToken,
+    StrictJsonRoute,
+    document_responses,
+    parse_prefer_wait,
+)
+from dockyard.resilience import priority, rate_limit
+from dockyard.runtime import Priority
+from dockyard.validation import invalid_fields_error, validate_timestamp, validate_version
+from order import handlers, read_model
+from order.admission import order_rate
+from order.availability import availability
+from order.domain import Order, OrderRequest, OrderStatus
+from order.schemas import (
+    CancelOrderIn,
+    OrderEventOut,
+    OrderHistoryOut,
+    OrderIn,
+    OrderOut,
+    OrderPageOut,
+    OrderTimelineOut,
+    ProductAvailabilityOut,
+)
+from order.service import orders
+from shop.fields import ID, Sku
+
+POSITION_HEADER, AFTER_HEADER = "Dockyard-Position", "Dockyard-After"
+
+OrderId = Annotated[
+    str,
+    ID,
+    Field(
+        description="Replace the example with the `order_id` of an order.",
+        examples=["ord_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+PreferHeader = Annotated[
+    str,
+    Header(
+        alias="Prefer", description="`wait=N` waits up to N seconds for the result (RFC 7240).", examples=["wait=10"]
+    ),
+]
+CustomerFilter = Annotated[str, ID.optional]
+AfterPositionHeader = Annotated[
+    str,
+    Header(
+        alias=AFTER_HEADER,
+        description=f"The `{POSITION_HEADER}` of an earlier response. The result will be at least as new.",
+        json_schema_extra={"pattern": "^[0-9]{0,15}$"},
+    ),
+]
+
+POSITION_RESPONSE_HEADER = OpenApiResponseHeader(
+    POSITION_HEADER,
+    f"The event position of this response. Send it as `{AFTER_HEADER}` to read this state or a newer one.",
+    r"^\d+$",
+)
+LOCATION_HEADER = OpenApiResponseHeader("Location", "The URL path of the order.", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
+RATE_LIMIT_HEADERS = [
+    OpenApiResponseHeader(
+        "RateLimit",
+        "The customer's remaining orders (`r`) and the seconds until the quota is full again (`t`).",
+        "^.+;r=\\d+;t=\\d+$",
+    ),
+    OpenApiResponseHeader(
+        "RateLimit-Policy",
+        "The number of orders (`q`) that a customer may place per window of `w` seconds.",
+        "^.+;q=\\d+;w=\\d+$",
+    ),
+]
+READ_RESPONSES = document_responses(200, headers=[POSITION_RESPONSE_HEADER])
+# 202 if the request is accepted and still in progress, 201 or 200 if it has completed.
+PLACE_RESPONSES = document_responses(
+    202, 201, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER, *RATE_LIMIT_HEADERS]
+)
+CANCEL_RESPONSES = document_responses(202, 200, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER])
+
+# Used if the request has no body.
+DEFAULT_CANCEL_BODY = CancelOrderIn()
+NORMAL, SHEDDABLE = Depends(priority(Priority.NORMAL)), Depends(priority(Priority.SHEDDABLE))
+
+router = APIRouter(prefix="/v1", route_class=StrictJsonRoute, tags=["orders"])
+product_router = APIRouter(prefix="/v1", route_class=StrictJsonRoute, tags=["products"])
+
+
+async def customer_id(order: OrderIn) -> str:
+    """Return the key of the rate limit on new orders."""
+    return order.customer_id
+
+
+@router.post(
+    "/orders",
+    status_code=202,
+    responses=PLACE_RESPONSES,
+    dependencies=[Depends(rate_limit(order_rate, key=customer_id))],
+)
+async def place_order(
+    request: Request, response: Response, order: OrderIn, key: IdempotencyKey, prefer: PreferHeader = ""
+) -> OrderOut:
+    """Place an order.
+
+    Returns 202 once the order is stored; the checkout continues in the background. With `Prefer: wait=N`, waits up
+    to N seconds and returns 201 if the checkout has finished. Check `status`: the order may have been rejected.
+    """
+    order_request = msgspec.convert(order, OrderRequest, from_attributes=True)
+    placed = await handlers.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
+    response.status_code = 201 if placed.is_decided else 202
+    return _respond_to_write(request, response, placed)
+
+
+@router.post("/orders/{order_id}/cancel", status_code=202, responses=CANCEL_RESPONSES)
+async def cancel_order(
+    request: Request,
+    response: Response,
+    order_id: OrderId,
+    key: IdempotencyKey,
+    cancel: CancelOrderIn = DEFAULT_CANCEL_BODY,
+    prefer: PreferHeader = "",
+) -> OrderOut:
+    """Request the cancellation of an order that has not been shipped.
+
+    Returns 200 if the order is cancelled, otherwise 202. With `Prefer: wait=N`, waits up to N seconds for the
+    outcome.
+    """
+    order = await handlers.cancel(order_id, cancel.reason, key, parse_prefer_wait(prefer))
+    response.status_code = 200 if order.status is OrderStatus.CANCELLED else 202
+    return _respond_to_write(request, response, order)
+
+
+@router.get("/orders/{order_id}", responses=READ_RESPONSES, dependencies=[NORMAL])
+async def get_order(
+    response: Response,
+    order_id: OrderId,
+    as_of: Annotated[
+        str, Query(max_length=40, description="A past version (`3`) or time (`2026-01-31T12:00:00Z`).")
+    ] = "",
+    after: AfterPositionHeader = "",
+) -> OrderOut:
+    """Return the current state of an order, or a past state with `as_of`."""
+    min_position = parse_position(after)
+    if as_of:
+        past = await _get_as_of(order_id, as_of)
+        order, position = OrderOut.model_validate(past), past.position
+    else:
+        order, position = await read_model.get_order(order_id, min_position)
+    response.headers[POSITION_HEADER] = str(position)
+    return order
+
+
+@router.get("/orders", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
+async def list_orders(
+    response: Response,
+    customer: CustomerFilter = "",
+    page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = PAGE_SIZE,
+    page_token: PageToken = "",
+    after: AfterPositionHeader = "",
+) -> OrderPageOut:
+    """List orders, newest first, optionally for one customer."""
+    page, position = await read_model.list_orders(customer, page_size, page_token, parse_position(after))
+    response.headers[POSITION_HEADER] = str(position)
+    return page
+
+
+@router.get("/orders/{order_id}/history", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
+async def get_order_history(order_id: OrderId, response: Response) -> OrderHistoryOut:
+    """Return all events of an order, oldest first."""
+    history = await orders.history(order_id)
+    events = [
+        OrderEventOut(
+            version=event.version, type=event.type, data=json.loads(event.json), recorded_at=event.recorded_at
+        )
+        for event in history
+    ]
+    response.headers[POSITION_HEADER] = str(history[-1].position)
+    return OrderHistoryOut(order_id=order_id, events=events)
+
+
+@router.get("/orders/{order_id}/timeline", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
+async def get_order_timeline(order_id: OrderId, response: Response) -> OrderTimelineOut:
+    """Return a timeline of what each service did for an order, and what an unfinished order is waiting for."""
+    timeline, position = await read_model.get_timeline(order_id)
+    response.headers[POSITION_HEADER] = str(position)
+    return timeline
+
+
+@product_router.get("/products/{sku}")
+async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
+    """Return a product and its available stock.
+
+    While the inventory service is unavailable, the response comes from a cache and has `Dockyard-Stale: true`. If
+    the stock level is cached, `Age` gives its age in seconds (RFC 9111 §5.1).
+    """
+    product = await availability().get(sku)
+    if product.is_stale:
+        response.headers["Dockyard-Stale"] = "true"
+    if product.age_seconds is not None:
+        response.headers["Age"] = str(int(product.age_seconds))
+    return ProductAvailabilityOut.model_validate(product)
+
+
+async def _get_as_of(order_id: str, as_of: str) -> Order:
+    if as_of.isascii() and as_of.isdecimal():
+        return await orders.get(order_id, version=validate_version(int(as_of)))
+    try:
+        time = datetime.fromisoformat(as_of)
+    except ValueError:
+        raise invalid_fields_error({"as_of": "must be a version or an ISO 8601 timestamp"}) from None
+    return await orders.get(order_id, time=validate_timestamp(time))
+
+
+def _respond_to_write(request: Request, response: Response, order: Order) -> OrderOut:
+    response.headers[POSITION_HEADER] = str(order.position)
+    response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/orders/{order.id}"
+    return OrderOut.model_validate(order)

@@ -1,0 +1,133 @@
+"""The local copy of inventory's product catalogue, updated by events and by read-through on a miss."""
+
+import asyncio
+from collections.abc import Collection, Iterable, Sequence
+
+from sqlalchemy import select, text, union_all
+from sqlalchemy.dialects.postgresql import insert
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from dockyard import InDoubtError, ServiceContext, Transaction, UnavailableError
+from dockyard.db import text_arrays
+from dockyard.runtime import Batcher
+from order.models import Product
+from order.service import service
+from shop.events.v1.events_pb2 import ProductListed
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from shop.money import Money
+from shop.topics import CATALOGUE
+
+# How long a new order waits for missing products. Short, to leave most of the request's deadline for the checkout.
+INVENTORY_TIMEOUT_SECONDS = 2.0
+# At 100 lines per order, this reaches the maximum number of products that inventory lists in one call.
+ORDERS_PER_CALL_MAX = 50
+# Size of the in-memory set of SKUs that are known to be in the `catalogue` table.
+CACHED_SKUS_MAX = 50_000
+# A cache miss also loads this many subsequent SKUs, which later orders are likely to need.
+PREFETCH_SKU_COUNT = 500
+
+# Prepared SQL, because every batch of new orders runs it.
+SELECT_PRICES = text("SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)").bindparams(
+    *text_arrays("skus")
+)
+
+
+async def get_prices(tx: Transaction, skus: Collection[str]) -> dict[str, Money]:
+    """Return product prices by SKU. Unknown SKUs are omitted."""
+    rows = await tx.connection.execute(SELECT_PRICES, {"skus": list(skus)})
+    return {sku: Money(price_minor, currency) for sku, price_minor, currency in rows}
+
+
+@service.subscribe_batch(CATALOGUE, ProductListed)
+async def on_products_listed(batch: Sequence[tuple[Transaction, ProductListed]]) -> None:
+    await upsert_products(batch[0][0].session, [product for _, product in batch])
+
+
+async def upsert_products(session: AsyncSession, products: Iterable[ProductListed | inventory_pb2.Product]) -> None:
+    """Store products, keeping the newest revision of each, so that updates may come from any source in any order."""
+    rows = [
+        {
+            "sku": product.sku,
+            "name": product.name,
+            "price_minor": product.price.minor_units,
+            "currency": product.price.currency,
+            "revision": product.revision,
+        }
+        # Rows are locked in SKU order, to avoid deadlocks.
+        for product in sorted(products, key=lambda product: product.sku)
+    ]
+    if rows:
+        new = insert(Product).excluded
+        upsert = insert(Product).on_conflict_do_update(
+            index_elements=[Product.sku],
+            set_={name: new[name] for name in rows[0] if name != "sku"},
+            where=Product.revision < new.revision,
+        )
+        await session.execute(upsert, rows)
+
+
+class ReadThroughCatalogue:
+    """Read-through loader that adds the missing products of a new order to the local catalogue.
+
+    An in-memory set of known SKUs avoids most database queries. Products missing from the table are fetched from
+    inventory in batches, one call at a time, which bounds the load that orders for unknown products can cause. Unknown
+    SKUs are not cached, because the product may be created at any moment.
+    """
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._inventory = context.grpc_client("inventory")
+        self._stub = self._inventory.stub(inventory_pb2_grpc.InventoryServiceStub)
+        self._cached_skus: set[str] = set()
+        self._lookup_batcher: Batcher[Collection[str], Collection[str]] = Batcher(
+            "load products", self._look_up_locally
+        )
+        self._fetch_batcher: Batcher[Collection[str], Collection[str]] = Batcher(
+            "fetch products", self._fetch_from_inventory, batch_size_max=ORDERS_PER_CALL_MAX
+        )
+        context.on_drain(self._lookup_batcher.drain)
+        context.on_drain(self._fetch_batcher.drain)
+
+    async def ensure_loaded(self, skus: Collection[str]) -> None:
+        """Fetch and store the products that are missing locally. SKUs that inventory does not know are ignored.
+
+        Raises:
+            UnavailableError: If a product is missing and inventory does not respond.
+        """
+        uncached = [sku for sku in skus if sku not in self._cached_skus]
+        missing = await self._lookup_batcher.submit(uncached) if uncached else ()
+        if not missing:
+            return
+        try:
+            async with asyncio.timeout(INVENTORY_TIMEOUT_SECONDS):
+                await self._fetch_batcher.submit(missing)
+        except (TimeoutError, InDoubtError) as error:
+            raise UnavailableError("inventory did not respond to the product lookup; retry later") from error
+
+    async def _look_up_locally(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
+        """Return, for each order, the SKUs that are missing from the local catalogue table."""
+        skus = sorted(set().union(*skus_per_order))
+        wanted = select(Product.sku).where(Product.sku.in_(skus))
+        following = select(Product.sku).where(Product.sku > skus[0]).order_by(Product.sku).limit(PREFETCH_SKU_COUNT)
+        async with service.session() as session:
+            self._add_to_cache((await session.scalars(union_all(wanted, following))).all())
+        return self._filter_missing(skus_per_order)
+
+    async def _fetch_from_inventory(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
+        """Fetch and store products from inventory, and return for each order the SKUs that do not exist."""
+        request = inventory_pb2.ListProductsRequest(skus=sorted(set().union(*skus_per_order)))
+        products = (await self._inventory.read(self._stub.ListProducts, request, INVENTORY_TIMEOUT_SECONDS)).products
+        async with service.transaction() as tx:
+            await upsert_products(tx.session, products)
+        self._add_to_cache([product.sku for product in products])
+        return self._filter_missing(skus_per_order)
+
+    def _add_to_cache(self, skus: Collection[str]) -> None:
+        self._cached_skus.update(skus)
+        if len(self._cached_skus) > CACHED_SKUS_MAX:
+            self._cached_skus = set(skus)
+
+    def _filter_missing(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
+        return [[sku for sku in skus if sku not in self._cached_skus] for skus in skus_per_order]
+
+
+catalogue = service.resource(ReadThroughCatalogue)

@@ -1,0 +1,90 @@
+"""The order service's own tables. The orders themselves are events in the framework's event store."""
+
+from datetime import datetime
+from typing import Any, ClassVar
+
+from sqlalchemy import BigInteger, CheckConstraint, DateTime, Identity, Index, Text, text
+from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+
+from shop.money import Money
+
+
+class Base(DeclarativeBase):
+    type_annotation_map: ClassVar[dict[Any, Any]] = {str: Text(collation="C"), datetime: DateTime(timezone=True)}
+
+
+class OrderRow(Base):
+    """An order in the read model. Only the projection in `read_model` writes this table."""
+
+    __tablename__ = "order_view"
+    __table_args__ = (
+        # Order ids sort by time: newest first is a backward scan of this index or of the primary key.
+        Index("order_view_by_customer", "customer_id", "order_id"),
+        # The predicate uses only a column that never changes, which keeps updates cheap.
+        Index("order_view_naive", "order_id", postgresql_where=text("coordination = 'naive'")),
+    )
+
+    order_id: Mapped[str] = mapped_column(primary_key=True)
+    customer_id: Mapped[str]
+    status: Mapped[str]
+    reason: Mapped[str]
+    coordination: Mapped[str]
+    lines: Mapped[list[dict[str, Any]]] = mapped_column(JSONB)
+    total_minor: Mapped[int] = mapped_column(BigInteger)
+    currency: Mapped[str]
+    ship_to: Mapped[dict[str, str]] = mapped_column(JSONB)
+    placed_at: Mapped[datetime]
+    updated_at: Mapped[datetime]
+    version: Mapped[int]
+
+    @property
+    def total(self) -> Money:
+        return Money(self.total_minor, self.currency)
+
+
+class Product(Base):
+    """The local copy of one of inventory's products, with its stock level as last seen at `available_at`."""
+
+    __tablename__ = "catalogue"
+
+    sku: Mapped[str] = mapped_column(primary_key=True)
+    name: Mapped[str]
+    price_minor: Mapped[int] = mapped_column(BigInteger)
+    currency: Mapped[str]
+    revision: Mapped[int] = mapped_column(BigInteger)
+    available: Mapped[int | None] = mapped_column(BigInteger)
+    available_at: Mapped[datetime | None]
+
+
+class Choreography(Base):
+    """The progress and deadline of a choreographed checkout."""
+
+    __tablename__ = "choreographies"
+    __table_args__ = (
+        CheckConstraint("status IN ('running', 'aborted', 'parked', 'ended')"),
+        CheckConstraint("(status = 'parked') = (parked_reason <> '')", name="choreographies_parked_reason"),
+        Index("choreographies_due", "deadline_at", postgresql_where=text("status IN ('running', 'aborted')")),
+        Index("choreographies_by_id", "order_id", postgresql_where=text("status <> 'ended'")),
+    )
+
+    order_id: Mapped[str] = mapped_column(primary_key=True)
+    traceparent: Mapped[str]
+    status: Mapped[str]
+    started_at: Mapped[datetime]
+    last_progress_at: Mapped[datetime]
+    deadline_at: Mapped[datetime]
+    last_event: Mapped[str] = mapped_column(server_default="")
+    parked_reason: Mapped[str] = mapped_column(server_default="")
+
+
+class ChoreographyLogEntry(Base):
+    """A participant's event that a choreographed checkout has consumed, or the parking of the checkout."""
+
+    __tablename__ = "choreography_log"
+
+    order_id: Mapped[str] = mapped_column(primary_key=True)
+    number: Mapped[int] = mapped_column(BigInteger, Identity(always=True), primary_key=True)
+    at: Mapped[datetime]
+    event: Mapped[str]
+    detail: Mapped[str]

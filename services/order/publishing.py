@@ -1,0 +1,69 @@
+"""What other systems learn of an order's events: messages on the `orders` topic, and Prometheus metrics."""
+
+from prometheus_client import Counter, Histogram
+
+from dockyard import Transaction
+from dockyard.grpc import to_message
+from order.domain import (
+    CHOREOGRAPHED,
+    COORDINATIONS,
+    STATUS_AFTER,
+    Order,
+    OrderCancelled,
+    OrderConfirmed,
+    OrderEvent,
+    OrderPlaced,
+    OrderRejected,
+    OrderShipped,
+    OrderStatus,
+)
+from order.service import orders, service
+from shop.events.v1 import events_pb2
+from shop.topics import ORDERS
+
+MESSAGE_TYPES = {
+    OrderConfirmed: events_pb2.OrderConfirmed,
+    OrderRejected: events_pb2.OrderRejected,
+    OrderCancelled: events_pb2.OrderCancelled,
+    OrderShipped: events_pb2.OrderShipped,
+}
+
+ORDERS_PLACED = Counter("dockyard_orders_placed", "Orders placed", ("coordination",))
+ORDER_DURATION_SECONDS = Histogram(
+    "dockyard_order_duration_seconds",
+    "Seconds from the placement of an order to its confirmation or rejection",
+    ("coordination", "outcome"),
+    # An order waits for the payment provider, and may wait for a service to recover.
+    buckets=(0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0),
+)
+for _coordination in COORDINATIONS:
+    ORDERS_PLACED.labels(_coordination)
+    for _outcome in (OrderStatus.CONFIRMED, OrderStatus.REJECTED):
+        ORDER_DURATION_SECONDS.labels(_coordination, _outcome)
+
+service.publishes(ORDERS)
+
+
+@orders.on_event
+def publish(tx: Transaction, order: Order, event: OrderEvent) -> None:
+    """Add an event's message to the outbox. Only a choreographed checkout waits for one, so the others are batched."""
+    is_choreographed = order.coordination == CHOREOGRAPHED
+    if isinstance(event, OrderPlaced):
+        # `choreography.start_checkout` publishes its own, which also has the card and the address.
+        if not is_choreographed:
+            placed = to_message(events_pb2.OrderPlaced, event, ship_to=None, card=None, time_left_ms=None)
+            tx.publish(ORDERS, placed, key=order.id, lazy=True)
+    elif (message_type := MESSAGE_TYPES.get(type(event))) is not None:
+        tx.publish(ORDERS, to_message(message_type, event, order_id=order.id), key=order.id, lazy=not is_choreographed)
+
+
+@orders.on_event
+def record_metrics(tx: Transaction, order: Order, event: OrderEvent) -> None:
+    """Count new orders, and measure the time to their decision. An order cancelled while pending has no duration."""
+    if isinstance(event, OrderPlaced):
+        tx.after_commit(ORDERS_PLACED.labels(order.coordination).inc)
+    elif isinstance(event, OrderConfirmed | OrderRejected):
+        # The two times may come from the clocks of different replicas.
+        seconds = max(0.0, (event.at - order.placed_at).total_seconds())
+        histogram = ORDER_DURATION_SECONDS.labels(order.coordination, STATUS_AFTER[type(event)])
+        tx.after_commit(lambda: histogram.observe(seconds))

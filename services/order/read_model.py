@@ -1,0 +1,138 @@
+"""The read side (CQRS): the projection that fills `order_view`, and the queries on it.
+
+Each query also returns the event store position that it reflects, and takes one that it must reflect at least
+(read-your-writes). See docs/patterns.md.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, insert, literal, select, true, update
+from sqlalchemy.orm import aliased
+
+from dockyard import RecordedEvent, UnavailableError
+from dockyard.db import Connection
+from dockyard.http import decode_page_token, encode_page_token
+from dockyard.runtime import current_request
+from order.domain import STATUS_AFTER, Order, OrderCancelled, OrderPlaced, OrderRejected
+from order.models import Choreography, OrderRow
+from order.saga import sagas
+from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
+from order.service import orders, service
+
+
+@service.batch_projection(of=Order, tables=[OrderRow])
+async def order_view(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+    """Apply a batch of events with one write per order. Most orders are placed and decided within one batch."""
+    new: dict[str, dict[str, Any]] = {}
+    changed: dict[str, dict[str, Any]] = {}
+    for recorded in events:
+        order_id, event = recorded.aggregate_id, recorded.data
+        if isinstance(event, OrderPlaced):
+            new[order_id] = _initial_columns(event)
+        row = new.get(order_id) or changed.setdefault(order_id, {})
+        row.update(order_id=order_id, version=recorded.version, updated_at=event.at)
+        if type(event) in STATUS_AFTER:
+            row["status"] = STATUS_AFTER[type(event)].value
+        if isinstance(event, OrderRejected | OrderCancelled):
+            row["reason"] = event.reason
+    if new:
+        await connection.session.execute(insert(OrderRow), list(new.values()))
+    if changed:
+        await connection.session.execute(update(OrderRow), list(changed.values()))
+
+
+def _initial_columns(event: OrderPlaced) -> dict[str, Any]:
+    return {
+        "customer_id": event.customer_id,
+        "reason": "",
+        "coordination": event.coordination,
+        "lines": msgspec.to_builtins(event.lines),
+        "total_minor": event.total.minor_units,
+        "currency": event.total.currency,
+        "ship_to": msgspec.to_builtins(event.ship_to),
+        "placed_at": event.at,
+    }
+
+
+async def get_order(order_id: str, after: int) -> tuple[OrderOut, int]:
+    """Return an order from the read model, or from its events if its row is missing or may be stale."""
+    with suppress(UnavailableError):
+        await _catch_up(after)
+    position, rows = await _query(select(OrderRow).where(OrderRow.order_id == order_id))
+    if rows and position >= after and not rows[0].is_quarantined:
+        return _to_response(rows[0].order, rows[0].parked_reason), position
+    order = await orders.get(order_id)
+    async with service.session() as session:
+        parked_reason = (await session.execute(select(_parked_reason(literal(order_id))))).scalar_one()
+    return _to_response(order, parked_reason), max(order.position, after)
+
+
+async def list_orders(customer_id: str, limit: int, page_token: str, after: int) -> tuple[OrderPageOut, int]:
+    """Return a page of one customer's orders, or of all if `customer_id` is empty, newest first.
+
+    Raises:
+        UnavailableError: If the read model does not reach position `after` in time.
+    """
+    page = select(OrderRow).order_by(OrderRow.order_id.desc()).limit(limit + 1)
+    if before := decode_page_token(page_token, "orders", customer_id):
+        page = page.where(OrderRow.order_id < before)
+    if customer_id:
+        page = page.where(OrderRow.customer_id == customer_id)
+    await _catch_up(after)
+    position, rows = await _query(page)
+    listed = [_to_response(await _newest_state(row), row.parked_reason) for row in rows[:limit]]
+    next_page_token = encode_page_token(listed[-1].order_id if len(rows) > limit else "", "orders", customer_id)
+    return OrderPageOut(orders=listed, next_page_token=next_page_token), position
+
+
+async def get_timeline(order_id: str) -> tuple[OrderTimelineOut, int]:
+    """Return what each service did for an order, and the position of the order's last event."""
+    order = await orders.get(order_id)
+    timeline = msgspec.to_builtins(await sagas.timeline(order_id))
+    return OrderTimelineOut(order_id=order_id, coordination=order.coordination, **timeline), order.position
+
+
+async def _catch_up(position: int) -> None:
+    # Half of the request's time is left for the query, and for the fallback to the event store.
+    timeout_seconds = min(service.settings.read_your_writes_timeout_seconds, current_request().remaining_seconds / 2)
+    await order_view.catch_up(position, timeout_seconds=timeout_seconds)
+
+
+async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[Any]]]:
+    """Return the read model's position and a page of its orders, both from one snapshot."""
+    order = aliased(OrderRow, page.subquery(), name="order")
+    reached = select(order_view.checkpoint.label("position")).subquery()
+    statement = (
+        select(
+            reached.c.position,
+            order,
+            order_view.is_quarantined(order.order_id).label("is_quarantined"),
+            _parked_reason(order.order_id).label("parked_reason"),
+        )
+        .outerjoin_from(reached, order, true())
+        .order_by(order.order_id.desc())
+    )
+    async with service.session() as session:
+        rows = (await session.execute(statement)).all()
+    return rows[0].position, [row for row in rows if row.order is not None]
+
+
+def _parked_reason(order_id: SQLColumnExpression[str]) -> ColumnElement[str]:
+    choreographed = select(Choreography.parked_reason).where(Choreography.order_id == order_id).scalar_subquery()
+    return func.coalesce(choreographed, sagas.parked_reason(order_id), "")
+
+
+async def _newest_state(row: Row[Any]) -> Order | OrderRow:
+    """Return a listed order's row, or its events' state if the row is no longer updated and they can be read."""
+    order: Order | OrderRow = row.order
+    if row.is_quarantined:
+        with suppress(UnavailableError):
+            order = await orders.get(order.order_id)
+    return order
+
+
+def _to_response(order: Order | OrderRow, parked_reason: str) -> OrderOut:
+    return OrderOut.model_validate(order).model_copy(update={"parked_reason": parked_reason})

@@ -1,0 +1,174 @@
+"""The request and response bodies of the order service's REST API. The gRPC API maps its messages from them."""
+
+from datetime import datetime
+from typing import Annotated, Any
+
+from pydantic import ConfigDict, Field
+
+from dockyard.http import RequestBody, ResponseBody
+from dockyard.saga import TimelineEntryKind
+from dockyard.validation import KEYWORD
+from order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, OrderStatus
+from shop.fields import ID, POSTCODE, TEXT, ZONE, Sku
+
+DEFAULT_CANCEL_REASON = "customer changed their mind"
+
+# The enum is only for OpenAPI. The domain validates the value, for both REST and gRPC.
+Coordination = Annotated[str, KEYWORD, Field(json_schema_extra={"enum": list(COORDINATIONS)})]
+
+
+class OrderLineIn(RequestBody):
+    sku: Sku
+    quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
+
+
+class AddressIn(RequestBody):
+    name: Annotated[str, TEXT, Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[str, TEXT, Field(description="Street and house number.", examples=["Quay 1"])]
+    city: Annotated[str, TEXT, Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, POSTCODE, Field(description="Postal code.", examples=["20457"])]
+    zone: Annotated[
+        str,
+        ZONE,
+        Field(
+            description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.",
+            examples=["DE"],
+        ),
+    ]
+
+
+class OrderIn(RequestBody):
+    """Request body that places an order. The example works with the sample data that `dockyard seed` loads."""
+
+    customer_id: Annotated[
+        str,
+        ID,
+        Field(description="Any id for the customer. Rate limits apply per customer.", examples=["ada"]),
+    ]
+    lines: list[OrderLineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
+    card_token: Annotated[
+        str,
+        ID,
+        Field(
+            description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
+            examples=["tok_ok"],
+        ),
+    ]
+    ship_to: AddressIn = Field(description="The delivery address.")
+    coordination: Coordination = Field(
+        default=ORCHESTRATED, description="The protocol that coordinates the checkout. `naive` is disabled by default."
+    )
+
+
+class CancelOrderIn(RequestBody):
+    reason: Annotated[str, TEXT, Field(description="Stored with the order.")] = DEFAULT_CANCEL_REASON
+
+
+class MoneyOut(ResponseBody):
+    """Response object with an amount of money in the currency's minor units, such as cents."""
+
+    minor_units: int
+    currency: str
+
+
+class OrderLineOut(ResponseBody):
+    """Response object for an order line, with the price at the time of ordering.
+
+    `unit_price` is null for an unknown product.
+    """
+
+    sku: str
+    quantity: int
+    unit_price: MoneyOut | None
+
+
+class AddressOut(ResponseBody):
+    name: str
+    street: str
+    city: str
+    postcode: str
+    zone: str
+
+
+class OrderOut(ResponseBody):
+    """Response body with the state of an order.
+
+    `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator.
+    """
+
+    model_config = ConfigDict(json_schema_serialization_defaults_required=True)
+
+    order_id: str
+    customer_id: str
+    status: OrderStatus
+    reason: str
+    coordination: Coordination
+    lines: list[OrderLineOut]
+    total: MoneyOut
+    ship_to: AddressOut
+    placed_at: datetime
+    updated_at: datetime
+    version: int
+    parked_reason: str = ""
+
+
+class OrderPageOut(ResponseBody):
+    orders: list[OrderOut]
+    next_page_token: str
+
+
+class OrderEventOut(ResponseBody):
+    version: int
+    type: str
+    data: dict[str, Any]
+    recorded_at: datetime
+
+
+class OrderHistoryOut(ResponseBody):
+    order_id: str
+    events: list[OrderEventOut]
+
+
+class TimelineEntryOut(ResponseBody):
+    at: datetime
+    service: str
+    description: str
+    step: str
+    attempt: int
+    detail: str
+    kind: TimelineEntryKind
+
+
+class HoldIntervalOut(ResponseBody):
+    """Response object for a period in which a participant held a resource for an order.
+
+    `until` is null while the resource is still held.
+    """
+
+    description: str
+    service: str
+    since: datetime
+    until: datetime | None
+
+
+class OrderTimelineOut(ResponseBody):
+    """Response body with the chronological record of an order across all services.
+
+    For an unfinished order, `waits_for` and `waits_since` describe what it is waiting for.
+    """
+
+    order_id: str
+    trace_id: str
+    coordination: Coordination
+    state: str
+    waits_for: str
+    waits_since: datetime | None
+    entries: list[TimelineEntryOut]
+    holds: list[HoldIntervalOut]
+
+
+class ProductAvailabilityOut(ResponseBody):
+    sku: str
+    name: str
+    price: MoneyOut
+    available: int | None = Field(description="The number of units that can be ordered, or null if unknown.")

@@ -1,0 +1,66 @@
+"""The order service's settings, its `Service` and the repository of orders."""
+
+from pathlib import Path
+
+from pydantic import Field
+
+from dockyard import Service, ServiceSettings
+from dockyard.runtime import KEY_PATTERN
+from order.domain import Order
+from order.models import Base
+
+CHOREOGRAPHY_DEADLINE_SECONDS = 30.0
+
+
+class OrderSettings(ServiceSettings):
+    """The order service's settings, read from `DOCKYARD_ORDER_*` environment variables at startup."""
+
+    card_public_key: str = Field(
+        pattern=f"^{KEY_PATTERN}$",
+        description="Public key that encrypts card tokens. `dockyard card-keys` generates a key pair.",
+    )
+    orders_in_flight_max: int = Field(
+        default=256,
+        ge=1,
+        le=100_000,
+        description="Maximum number of orders that are queued for admission, or admitted and not yet decided.",
+    )
+    order_latency_target_seconds: float = Field(
+        default=2.5,
+        gt=0,
+        le=300,
+        description="Latency target of an order. Above it, the concurrency limit shrinks. Also limits the wait for"
+        " admission.",
+    )
+    rate_limit_orders_per_10s: int = Field(
+        default=100,
+        ge=1,
+        le=100_000,
+        description="Rate limit: orders per customer in ten seconds.",
+    )
+    choreography_deadline_seconds: float = Field(
+        default=CHOREOGRAPHY_DEADLINE_SECONDS,
+        gt=0,
+        le=86_400,
+        description="How long a choreographed checkout may make no progress before it is compensated. If the"
+        " compensation stalls for ten times as long, the order is parked.",
+    )
+    read_your_writes_timeout_seconds: float = Field(
+        default=1,
+        gt=0,
+        le=60,
+        description="How long a read waits for the read model to include the client's own write.",
+    )
+    allow_naive: bool = Field(
+        default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."
+    )
+
+
+service = Service(
+    "order",
+    settings=OrderSettings,
+    metadata=Base.metadata,
+    migrations=Path(__file__).parent / "migrations",
+    description="Place, track and cancel orders.",
+)
+orders = service.repository(Order)

@@ -1,0 +1,59 @@
+"""Helpers that play the participants of a choreographed checkout, and read what the order service recorded."""
+
+from contextlib import AbstractAsyncContextManager
+
+from shop.events.v1 import events_pb2
+from shop.topics import CHECKOUTS
+from tests.event_delivery import KeyedEvent, deliver, delivering, read_outbox
+from tests.integration.order.harness import OrderHarness
+
+
+def stock_deducted(order_id: str) -> KeyedEvent:
+    return order_id, events_pb2.StockDeducted(checkout=events_pb2.Checkout(order_id=order_id))
+
+
+def shipment_booked(order_id: str) -> KeyedEvent:
+    return order_id, events_pb2.ShipmentBooked(order_id=order_id, shipment_id="shp_1")
+
+
+def stock_rejected(order_id: str) -> KeyedEvent:
+    return order_id, events_pb2.StockRejected(order_id=order_id, code="out-of-stock", message="no lamps")
+
+
+def stock_returned(order_id: str, code: str = "card-declined") -> KeyedEvent:
+    return order_id, events_pb2.StockReturned(order_id=order_id, code=code, message="compensated")
+
+
+async def consume(orders: OrderHarness, *events: KeyedEvent) -> None:
+    """Apply the participants' events as one batch."""
+    await deliver(orders.service, CHECKOUTS, *events)
+
+
+def consuming(orders: OrderHarness, *events: KeyedEvent) -> AbstractAsyncContextManager[None]:
+    """Apply the participants' events, and hold their locks until the block ends."""
+    return delivering(orders.service, CHECKOUTS, *events)
+
+
+async def expire_deadlines(orders: OrderHarness, *order_ids: str) -> None:
+    await orders.rows("UPDATE choreographies SET deadline_at = now() WHERE order_id = ANY($1)", list(order_ids))
+
+
+async def handle_stalled(orders: OrderHarness) -> int:
+    """Abort or park one batch of overdue checkouts, and return its size."""
+    return int(await orders.package.choreography_timeouts.handle_stalled())
+
+
+async def checkout_state(orders: OrderHarness, order_id: str) -> str:
+    """Return the stage and the last event of an order's choreographed checkout, or "none" if it has none."""
+    rows = await orders.rows("SELECT status, last_event FROM choreographies WHERE order_id = $1", order_id)
+    return " ".join(rows[0]).strip() if rows else "none"
+
+
+async def checkout_log(orders: OrderHarness, order_id: str) -> list[str]:
+    query = "SELECT event, detail FROM choreography_log WHERE order_id = $1 ORDER BY number"
+    return [" ".join(row).strip() for row in await orders.rows(query, order_id)]
+
+
+async def published_aborts(orders: OrderHarness) -> list[tuple[str, str]]:
+    """Return the order id and code of each `CheckoutAborted` event in the outbox."""
+    return [(event.order_id, event.code) for _, event in await read_outbox(orders.service, CHECKOUTS)]
