@@ -7,16 +7,17 @@ from sqlalchemy import text
 from dockyard.audit.databases import Databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
 
-# Both limits leave a wide margin. A saga logs its progress after seconds, even while it retries a step. A participant
-# asks the coordinator about an expired hold within a second, and about a prepared transaction after 30 seconds.
+# A saga that has logged nothing for this long is stuck, for example because it keeps retrying one step.
 SAGA_IDLE_SECONDS_MAX = 600
+# A participant asks the coordinator about an expired hold within a second, and about a prepared transaction after 30.
 UNRESOLVED_SECONDS_MAX = 60
 
 COUNT_SAGAS = text("SELECT count(*) FROM sagas")
 SELECT_UNFINISHED_SAGAS = text(
     """
-    SELECT saga_id, status, parked_reason, extract(epoch FROM now() - updated_at) AS idle_seconds
-      FROM sagas WHERE status <> 'ended'
+    SELECT saga_id, status, parked_reason, extract(epoch FROM now() - greatest(updated_at, log.at)) AS idle_seconds
+      FROM sagas, LATERAL (SELECT max(at) AS at FROM saga_log WHERE saga_log.saga_id = sagas.saga_id) AS log
+     WHERE status <> 'ended'
     """
 )
 SELECT_HOLDS = text(
