@@ -29,7 +29,7 @@ TransactionFilter = Callable[[dict[str, Any], str], bool]
 # The filters of --where, by name. Each takes a transaction and the value given on the command line.
 FILTERS: Mapping[str, TransactionFilter] = {
     "reason": lambda tx, text: text in (tx["reason"] or tx["waits_for"]),
-    "kind": lambda tx, kind: bool((tx.get("kind") or tx["coordination"]) == kind),
+    "kind": lambda tx, kind: bool(tx["kind"] == kind),
     "step": lambda tx, step: bool(tx["step"] == step),
     "status": lambda tx, status: bool(tx["status"] == status),
     "age": lambda tx, seconds: bool(tx["age_seconds"] >= float(seconds)),
@@ -123,7 +123,7 @@ def _apply_action(
 
 
 def _summarise(tx: dict[str, Any]) -> dict[str, Any]:
-    return {name: tx.get(name, "") for name in ("transaction_id", "kind", "status", "step", "reason")}
+    return {name: tx[name] for name in ("transaction_id", "kind", "status", "step", "reason")}
 
 
 def _render(action_type: str, result: dict[str, Any]) -> "RenderableType":

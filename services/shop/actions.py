@@ -1,6 +1,6 @@
 """The actions that the shop's participants perform for a checkout."""
 
-from dockyard.participant.action import Action
+from dockyard import Action
 from shop.inventory.v1.inventory_pb2 import DeductStock, StockDeducted
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli.api_client import find_platform, request_json
+from dockyard_cli.api_client import request_json
 from dockyard_cli.coordinators import find_coordinators, find_owner, transaction_path
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
 
@@ -75,8 +75,6 @@ def _external_collector(home: Path) -> str:
 
 def _fetch_trace_id(home: Path, transaction_id: str) -> str:
     base_url, path = find_owner(find_coordinators(home), transaction_id), transaction_path(transaction_id)
-    if "kind" not in request_json(base_url, "GET", path)["transaction"]:
-        base_url, path = find_platform(home).urls["order"], f"/v1/orders/{transaction_id}"
     return str(request_json(base_url, "GET", f"{path}/timeline")["trace_id"])
 
 

@@ -74,7 +74,7 @@ def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "",
     """
     base_url, path = find_owner(find_coordinators(home, url), transaction_id), transaction_path(transaction_id)
     detail = request_json(base_url, "GET", path)
-    timeline = request_json(base_url, "GET", f"{path}/timeline") if "kind" in detail["transaction"] else None
+    timeline = request_json(base_url, "GET", f"{path}/timeline")
     print_result(
         {**detail, "timeline": timeline},
         as_json,
@@ -242,7 +242,7 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable"
     for tx in transactions:
         age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]
-        table.add_row(tx["transaction_id"], tx.get("kind") or tx["coordination"], tx["status"], age, blocker, steps)
+        table.add_row(tx["transaction_id"], tx["kind"], tx["status"], age, blocker, steps)
     return table
 
 
