@@ -40,7 +40,7 @@ def _unix_ms(at: datetime) -> int:
 
 
 class TrailEventOut(ResponseBody):
-    """The part of a response body that describes one event in a transaction's audit trail, such as "stock held"."""
+    """The part of a response body that describes one event in a transaction's audit trail, such as "room held"."""
 
     at: datetime
     description: str
@@ -60,9 +60,9 @@ class HoldIntervalOut(ResponseBody):
 
 
 class ActiveEffectOut(ResponseBody):
-    """The part of a response body that describes a transaction's action, such as a charge, that is not undone.
+    """The part of a response body that describes a transaction's action that is not undone.
 
-    `final` is false while the action is only held, authorised or prepared, or is still in progress.
+    `final` is false while the action is only held or prepared, or is still in progress.
     """
 
     description: str
