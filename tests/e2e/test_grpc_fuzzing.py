@@ -4,14 +4,24 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 from random import Random  # noqa: TID251  # seeded, so runs are reproducible
+from typing import Any
 
 import grpc
 import pytest
 
-from dockyard.v1 import coordination_pb2, messages_pb2, projections_pb2, transactions_pb2
+from dockyard import Action
+from dockyard.v1 import (
+    coordination_pb2,
+    messages_pb2,
+    participant_pb2,
+    participant_pb2_grpc,
+    projections_pb2,
+    transactions_pb2,
+)
 from dockyard_cli import HOST
 from dockyard_cli.grpc_reflection_client import ReflectionClient
 from dockyard_cli.local.platform import LocalPlatform
+from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
 from shop.inventory.v1 import inventory_pb2
 from shop.order.v1 import order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
@@ -22,9 +32,9 @@ CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_TIMEOUT_SECONDS = 30.0
 CONTRACTS = {
     "order": (order_pb2, products_pb2, transactions_pb2, projections_pb2, coordination_pb2, messages_pb2),
-    "inventory": (inventory_pb2, messages_pb2),
-    "payment": (payment_pb2, messages_pb2),
-    "shipping": (shipping_pb2, messages_pb2),
+    "inventory": (inventory_pb2, participant_pb2, messages_pb2),
+    "payment": (payment_pb2, participant_pb2, messages_pb2),
+    "shipping": (shipping_pb2, participant_pb2, messages_pb2),
 }
 ADMIN_METHOD_PREFIXES = tuple(
     f"{service.full_name}/"
@@ -84,6 +94,29 @@ def test_fuzzed_requests_never_cause_internal_errors(service: str, method: str, 
     assert statuses[b""].partition(":")[0] in {"OK", "INVALID_ARGUMENT"}, statuses[b""]
 
 
+@pytest.mark.usefixtures("initial_log_sizes")
+@pytest.mark.parametrize("action", [DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT], ids=lambda action: action.name)
+def test_fuzzed_action_requests_never_cause_internal_errors(
+    action: Action[Any, Any], fuzz_platform: LocalPlatform
+) -> None:
+    """Send random requests in valid commands, because a random command never gets as far as an action."""
+    rng, descriptor = Random(action.name), action.request_codec.type.DESCRIPTOR  # noqa: S311
+    requests = [*GARBAGE, b"", *(random_message(descriptor, rng).SerializeToString() for _ in range(CALLS))]
+    commands = [
+        participant_pb2.Command(
+            transaction_id=f"fuzz-{number}", action=action.name, operation=participant_pb2.OPERATION_DO, request=request
+        )
+        for number, request in enumerate(requests)
+    ]
+    with grpc.insecure_channel(fuzz_platform.services[action.participant].grpc_address) as channel:
+        response = participant_pb2_grpc.ParticipantServiceStub(channel).ExecuteBatch(
+            participant_pb2.ExecuteBatchRequest(commands=commands), timeout=CALL_TIMEOUT_SECONDS
+        )
+    assert [
+        request for request, result in zip(requests, response.results, strict=True) if result.fault.code == "internal"
+    ] == []
+
+
 def _call_status(call: "grpc.UnaryStreamMultiCallable[bytes, bytes]", message: bytes) -> str:
     try:
         list(call(message, timeout=CALL_TIMEOUT_SECONDS))
@@ -103,7 +136,7 @@ def test_every_reflected_method_is_fuzzed(service: str, fuzz_platform: LocalPlat
             reflected |= {
                 (name, port)
                 for name in ReflectionClient(channel, service).list_methods()
-                if name.startswith("dockyard.")
+                if not name.startswith("grpc.")
             }
     assert reflected == fuzzed_methods
 
