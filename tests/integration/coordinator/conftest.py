@@ -1,10 +1,8 @@
 from collections.abc import AsyncIterator
 
-import asyncpg
 import pytest_asyncio
 
 from dockyard import ServiceSettings
-from dockyard.db import migrate
 from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import EFFECTS_DDL, FakeParticipant, Trips, serve_participant
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -19,13 +17,8 @@ async def hotels() -> AsyncIterator[FakeParticipant]:
 @pytest_asyncio.fixture
 async def settings(make_database: DatabaseFactory, hotels: FakeParticipant) -> ServiceSettings:
     """Create the coordinator's database, with the framework's tables and one for the effects of local steps."""
-    url = await make_database("trips")
-    await migrate(url)
-    connection = await asyncpg.connect(url)
-    await connection.execute(EFFECTS_DDL)
-    await connection.close()
     return ServiceSettings(
-        database_url=url,
+        database_url=await make_database("trips", seed_sql=[EFFECTS_DDL]),
         http_port=1,
         admin_http_port=1,
         peers={"hotels": hotels.address},

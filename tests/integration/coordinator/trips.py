@@ -1,6 +1,7 @@
 """A small coordinator whose steps a test can fail or pause, and a scripted participant for it."""
 
 import asyncio
+import secrets
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -8,18 +9,21 @@ from dataclasses import dataclass, field
 from datetime import date
 from typing import Any, Self
 
+import grpc
 import httpx
 from sqlalchemy import text
 
-from dockyard import RetryPolicy, Saga, SagaRun, Service, ServiceSettings, Transaction
+from dockyard import InDoubtError, RetryPolicy, Saga, SagaRun, Service, ServiceSettings, Transaction
 from dockyard.participant.action import Action
 from dockyard.participant.audit_trail import ActiveEffect, AuditTrail, HoldInterval, TrailEvent
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.runtime import SystemClock
-from dockyard.saga import SagaStatus, TransactionSource
+from dockyard.saga import SagaStatus
+from dockyard.saga.outcome_service import OutcomeService
 from dockyard.v1 import participant_pb2
 from tests.integration.edge.servers import serve_grpc
+from tests.running_service import RunningService
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 EFFECTS_DDL = "CREATE TABLE effects (number serial, trip_id text, effect text)"
@@ -52,6 +56,7 @@ class Points:
 
 RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation, resource="room")
 SEND_VOUCHER = Action("hotels", "send-voucher", request=RoomRequest)
+BROKEN = InDoubtError("the server failed", code="internal")
 ARRIVAL = date(2030, 5, 17)
 
 
@@ -133,16 +138,14 @@ async def serve_participant() -> AsyncIterator[FakeParticipant]:
 class Trips(Script):
     """One replica of the coordinator. Each local function writes an effect, then reaches the point of that name."""
 
-    def __init__(self, transactions: TransactionSource | None = None) -> None:
+    def __init__(self) -> None:
         super().__init__()
         self.service = Service("trips")
         self.booking = self._declare_booking()
         self.tcc, self.two_phase = self.booking.as_tcc(), self.booking.as_two_phase()
         self.cancellation = self._declare_cancellation()
         self.prepaid = self._declare_prepaid()
-        self.sagas = self.service.coordinator(
-            self.booking, self.tcc, self.two_phase, self.cancellation, self.prepaid, transactions=transactions
-        )
+        self.sagas = self.service.coordinator(self.booking, self.tcc, self.two_phase, self.cancellation, self.prepaid)
         self.admin = httpx.AsyncClient(transport=httpx.ASGITransport(self.service.admin_app), base_url="http://admin")
 
     def _new_saga(self, name: str) -> Saga[TripRequest]:
@@ -236,6 +239,43 @@ class Trips(Script):
     async def abort(self, saga_id: str) -> bool:
         async with self.service.transaction() as tx:
             return await self.sagas.abort(tx, saga_id, "changed-mind", "the traveller cancelled")
+
+    async def act(self, action: str, saga_id: str, key: str = "", **fields: object) -> str:
+        """Send an operator's action, and return its outcome or its error code."""
+        body = {"operator": "olga", "justification": "the hotel was down", **fields}
+        headers = {"Idempotency-Key": key or secrets.token_hex()}
+        response = (await self.admin.post(f"/v1/transactions/{saga_id}/{action}", json=body, headers=headers)).json()
+        return str(response.get("code") or response["action"]["outcome"])
+
+    async def get(self, path: str = "", **params: Any) -> Any:
+        """Read from the admin API."""
+        return (await self.admin.get(f"/v1/transactions{path}", params=params)).raise_for_status().json()
+
+    async def park_compensating(self, hotels: FakeParticipant) -> str:
+        """Park a booking whose room may be reserved and cannot be released."""
+        hotels.errors |= dict.fromkeys(("do reserve-room", "undo reserve-room"), BROKEN)
+        trip_id = await self.run("parked")
+        hotels.errors.clear()
+        return trip_id
+
+    async def park_at(
+        self, script: Script, point: str, saga: Saga[TripRequest] | None = None, saga_id: str = ""
+    ) -> str:
+        """Park a saga by failing one point, which works again afterwards."""
+        script.errors[point] = BROKEN
+        saga_id = await self.run("parked", saga, saga_id)
+        del script.errors[point]
+        return saga_id
+
+    @property
+    def outcomes(self) -> OutcomeService:
+        return self.sagas._running().outcomes
+
+    @asynccontextmanager
+    async def grpc(self, *, admin: bool) -> AsyncIterator[grpc.aio.Channel]:
+        running = RunningService(self.service, self.service.context, "", self.admin, self.admin)
+        async with running.grpc(admin=admin) as channel:
+            yield channel
 
     async def effects(self, trip_id: str) -> list[str]:
         async with self.service.context.database.read() as connection:

@@ -1,4 +1,4 @@
-"""Deliberate bugs in the saga state machine, for mutation testing."""
+"""Deliberate bugs in the saga state machine and the coordinator, for mutation testing."""
 
 from tests.mutants.mutant import Mutant
 
@@ -72,5 +72,40 @@ MUTANTS = (
         "is_pivot_done = all(step.kind is not StepKind.PIVOT for step in not_done)",
         "is_pivot_done = True",
         ("tests/unit/saga/test_state_machine.py::test_no_step_is_skippable_while_the_pivot_is_in_doubt",),
+    ),
+    Mutant(
+        "the pivot ignores an abort",
+        "libs/dockyard/saga/decisions.py",
+        "CASE sagas.decision WHEN '' THEN wanted.decision ELSE sagas.decision END",
+        "wanted.decision",
+        ("tests/integration/coordinator/test_decisions.py::test_pivot_waits_for_an_abort_in_progress",),
+    ),
+    Mutant(
+        "an abort does not wait for a pivot in progress",
+        "libs/dockyard/saga/decisions.py",
+        " WHERE saga_id = :saga_id FOR UPDATE",
+        " WHERE saga_id = :saga_id",
+        ("tests/integration/coordinator/test_decisions.py::test_abort_waits_for_a_pivot_in_progress_and_loses",),
+    ),
+    Mutant(
+        "a rejected pivot keeps its decision to commit",
+        "libs/dockyard/saga/local_steps.py",
+        "withdraw_commits(unit.connection, failed_commits)",
+        "withdraw_commits(unit.connection, [])",
+        ("tests/integration/coordinator/test_sagas.py::test_rejected_pivot_leaves_no_write_and_no_decision_to_commit",),
+    ),
+    Mutant(
+        "a local step's idempotency record is not kept",
+        "libs/dockyard/saga/local_steps.py",
+        "for key, outcome in stored.items() if outcome is None]",
+        "for key in stored]",
+        ("tests/integration/coordinator/test_sagas.py::test_recovery_repeats_no_local_effect_and_restores_its_result",),
+    ),
+    Mutant(
+        "sensitive fields outlive the saga",
+        "libs/dockyard/saga/postgres_log.py",
+        "input - sensitive",
+        "input",
+        ("tests/integration/coordinator/test_sagas.py::test_sensitive_fields_are_erased_when_the_saga_ends",),
     ),
 )

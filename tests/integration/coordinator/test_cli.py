@@ -1,0 +1,147 @@
+"""Tests of the operator's `dockyard tx` commands against a coordinator's admin API."""
+
+import asyncio
+import json
+import subprocess
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest_asyncio
+
+from tests import forked_module_runner
+from tests.integration.coordinator.trips import FakeParticipant, Trips
+from tests.integration.edge.servers import serve_http
+from tests.integration.local.test_platform_cli import clean_environ
+
+COMMAND_TIMEOUT_SECONDS = 60
+AUDIT_ARGS = ("--operator", "olga", "--reason", "the bank was down")
+
+
+class TransactionCliRunner:
+    """Test helper that runs the operator's `dockyard tx` commands in a subprocess, against one admin API."""
+
+    def __init__(self, url: str) -> None:
+        self._environ = clean_environ(DOCKYARD_ADMIN_URL=url, COLUMNS="200")
+
+    async def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+        return await asyncio.to_thread(
+            forked_module_runner.run,
+            "dockyard_cli",
+            "tx",
+            *arguments,
+            environ=self._environ,
+            timeout_seconds=COMMAND_TIMEOUT_SECONDS,
+        )
+
+    async def run_json(self, *arguments: str) -> dict[str, Any]:
+        result = await self.run(*arguments, "--json")
+        assert result.returncode == 0, result.stderr
+        value: dict[str, Any] = json.loads(result.stdout)
+        return value
+
+    async def run_failing(self, code: int, *arguments: str) -> str:
+        """Assert that a `dockyard tx` command fails with exit code `code` and one message, with and without `--json`.
+
+        Returns:
+            The human-readable error output.
+        """
+        result = await self.run(*arguments)
+        assert (result.returncode, result.stdout) == (code, ""), result.stderr
+        json_result = await self.run(*arguments, "--json")
+        assert (json_result.returncode, json_result.stdout) == (code, ""), json_result.stderr
+        assert json.loads(json_result.stderr)["error"]["detail"] in result.stderr
+        return result.stderr.strip()
+
+
+@pytest_asyncio.fixture
+async def cli(trips: Trips) -> AsyncIterator[TransactionCliRunner]:
+    async with serve_http(trips.service.admin_app) as client:
+        yield TransactionCliRunner(str(client.base_url).rstrip("/"))
+
+
+async def test_operator_lists_and_resolves_parked_transactions(
+    cli: TransactionCliRunner, trips: Trips, hotels: FakeParticipant
+) -> None:
+    t1, t2, t3 = [await trips.park_compensating(hotels) for _ in range(3)]
+    first = await cli.run_json("list", "--state", "parked", "--limit", "2")
+    assert [item["transaction_id"] for item in first["transactions"]] == [t1, t2]
+    last = await cli.run_json("list", "--state", "parked", "--after", first["next_page_token"])
+    assert [item["transaction_id"] for item in last["transactions"]] == [t3]
+    skipped = await cli.run_json("skip", t1, *AUDIT_ARGS, "--evidence", "bank statement 7")
+    assert (skipped["action"]["step"], skipped["action"]["outcome"]) == ("reserve-room", "skipped")
+    retried = await cli.run_json("retry", t2, *AUDIT_ARGS, "--idempotency-key", "k1")
+    repeated = await cli.run_json("retry", t2, *AUDIT_ARGS, "--idempotency-key", "k1")
+    assert repeated["action"] == retried["action"]
+    detail = await cli.run_json("show", t1)
+    assert [item["action_type"] for item in detail["actions"]] == ["skip"]
+    result = await cli.run_json("actions", "--limit", "1")
+    assert (result["actions"][0]["transaction_id"], bool(result["next_page_token"])) == (t2, True)
+
+
+async def test_rejected_action_prints_the_service_error(
+    cli: TransactionCliRunner, trips: Trips, hotels: FakeParticipant
+) -> None:
+    t1 = await trips.park_compensating(hotels)
+    assert (await cli.run_failing(1, "close", t1, *AUDIT_ARGS)).startswith(
+        "steps-outstanding: steps may be outstanding: compensation of reserve-room"
+    )
+    assert "already-compensating" in await cli.run_failing(1, "compensate", t1, *AUDIT_ARGS)
+    assert "not-found" in await cli.run_failing(1, "show", "trip_404")
+    assert "--reason" in await cli.run_failing(2, "retry", t1, "--operator", "olga")
+    assert "--evidence" in await cli.run_failing(2, "skip", t1, *AUDIT_ARGS)
+    assert [item["action_type"] for item in (await trips.get("/actions"))["actions"]] == [
+        "compensate",
+        "compensate",
+        "close",
+        "close",
+    ]
+
+
+async def test_bulk_action_reports_an_outcome_per_transaction(
+    cli: TransactionCliRunner, trips: Trips, hotels: FakeParticipant
+) -> None:
+    for number in range(12):
+        await (trips.park_compensating(hotels) if number % 3 else trips.park_at(trips, "confirm"))
+    releases = (
+        "--where",
+        "step=reserve-room",
+        "--where",
+        "reason=compensation of reserve-room",
+        "--where",
+        "kind=book-trip",
+    )
+    listed = await cli.run_json("retry", *AUDIT_ARGS, *releases, "--dry-run")
+    assert ({item["outcome"] for item in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
+    assert (await trips.get("/actions"))["actions"] == []
+    first = await cli.run_json("retry", *AUDIT_ARGS, *releases, "--limit", "5", "--idempotency-key", "monday")
+    rest = await cli.run_json("retry", *AUDIT_ARGS, *releases, "--idempotency-key", "monday")
+    assert (first["done"], rest["done"], rest["rejected"]) == (5, 3, 0)
+    assert len((await trips.get("/actions"))["actions"]) == 8
+    closed = await cli.run("close", *AUDIT_ARGS, "--where", "status=parked", "--where", "age=0", "--json")
+    summary = json.loads(closed.stdout)
+    assert (closed.returncode, summary["done"], summary["rejected"]) == (1, 0, 4)
+    assert {item["error"].partition(":")[0] for item in summary["outcomes"]} == {"steps-outstanding"}
+    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "kind=unknown")
+    assert unmatched["outcomes"] == []
+
+
+async def test_invalid_transaction_selection_is_a_usage_error(cli: TransactionCliRunner) -> None:
+    for args in (
+        ("t1", "--where", "step=reserve-room"),
+        (),
+        ("t1", "--dry-run"),
+        ("--where", "colour=red"),
+        ("--where", "age=old"),
+    ):
+        await cli.run_failing(2, "retry", *args, *AUDIT_ARGS)
+
+
+async def test_default_output_is_a_table(cli: TransactionCliRunner, trips: Trips, hotels: FakeParticipant) -> None:
+    t1 = await trips.park_compensating(hotels)
+    listed = (await cli.run("list")).stdout
+    assert "compensation of reserve-room failed 2 times" in listed
+    retried = (await cli.run("retry", t1, *AUDIT_ARGS)).stdout
+    assert "the bank was down" in retried
+    assert "resumed" in retried
+    assert "reason or next step" in (await cli.run("show", t1)).stdout
+    assert "olga" in (await cli.run("actions")).stdout

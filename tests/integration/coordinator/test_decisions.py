@@ -1,0 +1,220 @@
+"""The decision log: the race between an abort and the pivot, and what participants are told about it."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+import pytest_asyncio
+
+from dockyard import NotFoundError, ServiceSettings, UnavailableError
+from dockyard.core import watcher
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.runtime.ids import RANDOM_BYTES, sortable_id
+from dockyard.saga import Failure
+from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
+from tests.integration.coordinator.trips import FakeParticipant, Trips
+from tests.waiting import until
+
+CONFIRMED = ["award", "confirm 200 2030 20"]
+ABORTED = ["award", "abort changed-mind", "revoke 20", "fail changed-mind"]
+CONFIRM, CANCEL, UNDECIDED = TransactionOutcome
+
+
+async def start_until_reserving(trips: Trips, hotels: FakeParticipant) -> tuple[str, asyncio.Event]:
+    """Start a TCC booking, and return its id and the event that lets its try finish."""
+    reserving = hotels.pause("do reserve-room")
+    trip_id = await trips.start(trips.tcc)
+    await hotels.until_reached("do reserve-room")
+    return trip_id, reserving
+
+
+async def test_abort_compensates_a_running_saga_once(trips: Trips, hotels: FakeParticipant) -> None:
+    trip_id, reserving = await start_until_reserving(trips, hotels)
+
+    assert [await trips.abort(trip_id), await trips.abort(trip_id)] == [True, True]
+    reserving.set()
+
+    assert (await trips.wait(trip_id)).failure == Failure("changed-mind", "the traveller cancelled")
+    assert (await trips.effects(trip_id), hotels.effects[trip_id]) == (ABORTED, {})
+
+
+async def test_abort_waits_for_a_pivot_in_progress_and_loses(trips: Trips) -> None:
+    confirming = trips.pause("confirm")
+    trip_id = await trips.start()
+    await trips.until_reached("confirm")
+
+    async with asyncio.TaskGroup() as group:
+        abort = group.create_task(trips.abort(trip_id))
+        await trips.until_lock_is_awaited()
+        confirming.set()
+
+    assert (abort.result(), (await trips.wait(trip_id)).state) == (False, "completed")
+    assert await trips.effects(trip_id) == CONFIRMED
+
+
+@pytest.mark.parametrize(("abort_commits", "effects"), [(True, ABORTED), (False, CONFIRMED)])
+async def test_pivot_waits_for_an_abort_in_progress(
+    trips: Trips, hotels: FakeParticipant, abort_commits: bool, effects: list[str]
+) -> None:
+    trip_id, reserving = await start_until_reserving(trips, hotels)
+    aborting = trips.pause("abort")
+    if not abort_commits:
+        trips.errors["abort"] = UnavailableError("the abort failed")
+
+    async def let_the_pivot_wait() -> None:
+        await trips.until_reached("abort")
+        reserving.set()
+        await trips.until_lock_is_awaited()
+        aborting.set()
+
+    await asyncio.gather(trips.abort(trip_id), let_the_pivot_wait(), return_exceptions=True)
+
+    await trips.wait(trip_id)
+    assert await trips.effects(trip_id) == effects
+
+
+async def test_racing_aborts_and_pivots_agree_on_one_outcome(trips: Trips) -> None:
+    async def race(delay_in_queries: int) -> tuple[bool, str, bool]:
+        trip_id = await trips.start()
+        for _ in range(delay_in_queries):
+            await trips.effects(trip_id)
+        is_aborted, state = await trips.abort(trip_id), (await trips.wait(trip_id)).state
+        return is_aborted, state, CONFIRMED[1] in await trips.effects(trip_id)
+
+    results = await asyncio.gather(*map(race, range(20)))
+
+    assert set(results) <= {(True, "compensated", False), (False, "completed", True)}
+
+
+async def test_abort_after_a_failure_does_not_run_on_abort(trips: Trips, hotels: FakeParticipant) -> None:
+    hotels.errors["do reserve-room"] = UnavailableError("the hotel is down")
+    trip_id = await trips.run("compensated")
+
+    assert await trips.abort(trip_id)
+
+    assert "abort" not in trips.reached
+    with pytest.raises(NotFoundError):
+        await trips.abort("trip_404")
+
+
+async def test_saga_with_a_pivot_in_another_system_is_abortable_until_it_is_sent(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    reserving, paying = hotels.pause("do reserve-room"), trips.pause("pay")
+    early = await trips.start(trips.prepaid)
+    await trips.query("UPDATE sagas SET decision = 'abort', abort_code = 'unannounced'")
+    reserving.set()
+    assert (await trips.wait(early)).state == "compensated"
+    assert "pay" not in trips.reached
+
+    late = await trips.start(trips.prepaid)
+    await trips.until_reached("pay")
+    assert not await trips.abort(late)
+    paying.set()
+    assert (await trips.wait(late)).state == "completed"
+
+
+async def test_resolve_returns_the_stored_decisions(trips: Trips, hotels: FakeParticipant) -> None:
+    confirmed = await trips.run("completed", trips.tcc)
+    hotels.errors["do reserve-room"] = UnavailableError("the hotel is down")
+    compensated = await trips.run("compensated", trips.tcc)
+    unknown, maybe_purged = trips.service.context.ids.new("trip"), sortable_id("trip", 1, bytes(RANDOM_BYTES))
+
+    async with trips.grpc(admin=False) as channel:
+        request = coordination_pb2.ResolveRequest(transaction_ids=[confirmed, compensated, unknown, maybe_purged])
+        response = await coordination_pb2_grpc.CoordinatorServiceStub(channel).Resolve(request)
+
+    names = [coordination_pb2.Outcome.Name(outcome) for outcome in response.outcomes]
+    assert names == ["OUTCOME_CONFIRM", "OUTCOME_CANCEL", "OUTCOME_CANCEL", "OUTCOME_UNDECIDED"]
+
+
+async def test_resolve_aborts_an_undecided_saga_before_it_responds(trips: Trips, hotels: FakeParticipant) -> None:
+    trip_id, reserving = await start_until_reserving(trips, hotels)
+
+    outcomes = await asyncio.gather(*(trips.outcomes.resolve([trip_id]) for _ in range(3)))
+
+    assert (list(outcomes), await trips.effects(trip_id)) == ([[CANCEL]] * 3, ["award", "abort hold-expired"])
+    reserving.set()
+    assert (await trips.wait(trip_id)).state == "compensated"
+
+
+async def test_resolve_reports_a_pivot_that_commits_first(trips: Trips) -> None:
+    confirming = trips.pause("confirm")
+    trip_id = await trips.start(trips.tcc)
+    await trips.until_reached("confirm")
+
+    async with asyncio.TaskGroup() as group:
+        outcomes = group.create_task(trips.outcomes.resolve([trip_id]))
+        await trips.until_lock_is_awaited()
+        confirming.set()
+
+    assert outcomes.result() == [CONFIRM]
+
+
+async def test_saga_stays_undecided_if_its_abort_cannot_be_stored(trips: Trips, hotels: FakeParticipant) -> None:
+    trip_id, reserving = await start_until_reserving(trips, hotels)
+    trips.errors["abort"] = UnavailableError("the abort failed")
+
+    assert await trips.outcomes.resolve([trip_id]) == [UNDECIDED]
+
+    reserving.set()
+    assert (await trips.wait(trip_id)).state == "completed"
+
+
+async def test_saga_that_was_aborted_while_no_replica_ran_it_compensates_later(settings: ServiceSettings) -> None:
+    async with Trips().running(settings, background_tasks=False) as idle:
+        trip_id = await idle.start(idle.tcc)
+        assert await idle.outcomes.resolve([trip_id]) == [CANCEL]
+
+    async with Trips().running(settings) as trips:
+        assert (await trips.wait(trip_id)).failure == Failure(
+            "hold-expired", "a participant waited too long for the decision"
+        )
+
+
+@pytest_asyncio.fixture(params=["notified", "polling"])
+async def replicas(
+    request: pytest.FixtureRequest, settings: ServiceSettings, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[tuple[Trips, Trips]]:
+    """Run two replicas that learn of each other's changes only from notifications, or only from polling."""
+    if request.param == "notified":
+        monkeypatch.setattr(watcher, "POLL_INTERVAL_SECONDS", 3600)
+    else:
+        monkeypatch.setattr(watcher, "POLL_INTERVAL_SECONDS", 0.01)
+        monkeypatch.setattr(watcher.Watcher, "notify", lambda *_: None)
+    async with Trips().running(settings) as first, Trips().running(settings) as second:
+        await first.service.context.membership._renew()
+
+        async def are_listening() -> bool:
+            query = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'"
+            return len(await first.query(query)) == 2
+
+        await until(are_listening)
+        yield first, second
+
+
+async def test_owner_learns_of_an_abort_on_another_replica(
+    replicas: tuple[Trips, Trips], hotels: FakeParticipant
+) -> None:
+    owner, other = replicas
+    trip_id, reserving = await start_until_reserving(owner, hotels)
+
+    assert await other.abort(trip_id)
+
+    await until(lambda: owner.query("SELECT 1 FROM saga_log WHERE entry->>'type' = 'CancelRequested'"))
+    reserving.set()
+    assert (await owner.wait(trip_id)).state == "compensated"
+
+
+async def test_wait_on_another_replica_returns_the_outcome(
+    replicas: tuple[Trips, Trips], hotels: FakeParticipant
+) -> None:
+    owner, other = replicas
+    trip_id, reserving = await start_until_reserving(owner, hotels)
+
+    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+        waiting = group.create_task(other.sagas.wait(trip_id, 3600))
+        assert (await other.sagas.wait(trip_id, 0)).state == "running"
+        reserving.set()
+
+    assert waiting.result()[other.room].price == 200
