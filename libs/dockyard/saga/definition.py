@@ -192,7 +192,7 @@ def _find_problems(saga: SagaPlan) -> list[str]:
 
 def _find_structure_problems(saga: SagaPlan) -> list[str]:
     names = [step.name for step in saga.steps]
-    order = [list(StepKind).index(step.kind) for step in saga.steps]
+    ranks = [list(StepKind).index(step.kind) for step in saga.steps]
     groups = saga.groups()
     keys = [_group_key(group[0]) for group in groups]
     problems = []
@@ -204,7 +204,7 @@ def _find_structure_problems(saga: SagaPlan) -> list[str]:
         problems.append(f"outage_wait_seconds must be 0 to {DURATION_SECONDS_MAX:g}, not {saga.outage_wait_seconds}")
     if len(set(names)) != len(names):
         problems.append("step names must be unique")
-    if order != sorted(order):
+    if ranks != sorted(ranks):
         problems.append("steps must be in the order compensatable, pivot, retriable")
     if sum(step.kind is StepKind.PIVOT for step in saga.steps) > 1:
         problems.append("at most one step may be the pivot")
