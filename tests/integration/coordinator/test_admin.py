@@ -1,6 +1,7 @@
 """The admin API: lists, timelines, and operators' actions with their evidence and audit log."""
 
 import asyncio
+from typing import Any
 
 import grpc
 import pytest
@@ -241,7 +242,7 @@ async def test_timeline_marks_a_participant_that_does_not_respond(trips: Trips, 
 
 async def test_grpc_api_is_equivalent(trips: Trips, hotels: FakeParticipant) -> None:
     trip_id = await trips.park_at(hotels, "confirm reserve-room", trips.tcc)
-    audit = {"transaction_id": trip_id, "operator": "olga", "justification": "the hotel was down"}
+    audit: dict[str, Any] = {"transaction_id": trip_id, "operator": "olga", "justification": "the hotel was down"}
 
     async with trips.grpc(admin=True) as channel:
         stub = TransactionServiceStub(channel)
