@@ -10,6 +10,7 @@ from typing import Literal, Protocol
 from dockyard.transaction import Transaction
 
 TransactionStatus = Literal["running", "compensating", "parked", "ended"]
+"""The status of a transaction in the admin API. A parked transaction waits for an operator."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
