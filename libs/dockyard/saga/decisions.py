@@ -1,7 +1,7 @@
 """The decision log: the column `decision` of a saga's row, which an abort and the pivot compete for.
 
 Each sets it in its own database transaction, together with its other writes, and only if it is still empty. The row
-lock orders them, so exactly one wins. See docs/coordination.md.
+lock serialises them, so exactly one wins. See docs/coordination.md.
 """
 
 from collections.abc import Mapping, Sequence
