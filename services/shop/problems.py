@@ -32,7 +32,6 @@ document_error("already-dispatched", "The shipment was dispatched and can no lon
 document_error("no-capacity", "No carrier has capacity for this zone within the booking window.", RejectedError)
 document_error("not-released", "The shipment cannot be dispatched until its order is confirmed.", ConflictError)
 document_error("out-of-stock", "The requested quantity is not in stock. `details` names the product.", RejectedError)
-document_error("products-contended", "A concurrent request is adding the same products.", UnavailableError)
 document_error("stock-overflow", "The product's total received quantity would exceed the maximum.", RejectedError)
 document_error("unknown-product", "The catalogue has no such product.", RejectedError)
 document_error("zone-not-served", "No carrier delivers to this zone.", RejectedError)

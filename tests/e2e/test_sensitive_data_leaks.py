@@ -38,6 +38,7 @@ ALLOWED_CARD_LOCATIONS = {
 ALLOWED_STREET_LOCATIONS = {
     "order.events": "the record of the order",
     "order.order_view": "shown to the customer",
+    "order.snapshots": "a cache of the order's events",
     "order.sagas": "input for the shipping step",
     "shipping.shipments": "the parcel's destination",
 }

@@ -9,7 +9,7 @@ from pydantic import Field
 
 from dockyard.core.context import ServiceContext
 from dockyard.errors import NotFoundError
-from dockyard.eventsourcing.projection import NAME_PATTERN, Projection
+from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
 from dockyard.eventsourcing.rebuild import SELECT_PROGRESS, RebuildProgress
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.app import idempotency_key
@@ -74,7 +74,12 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
         @routes.post("/{name}/rebuild")
         async def rebuild_projection(
             name: Annotated[
-                str, Path(pattern=f"^{NAME_PATTERN.pattern}$", description="A name from `GET /v1/projections`.")
+                str,
+                Path(
+                    max_length=NAME_LENGTH_MAX,
+                    pattern=f"^{NAME_PATTERN.pattern}$",
+                    description="A name from `GET /v1/projections`.",
+                ),
             ],
             key: Annotated[str, Depends(idempotency_key)],
         ) -> RebuildProgressOut:

@@ -2,10 +2,20 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
+from dataclasses import dataclass
 from typing import Any, ClassVar, Self
 
 from dockyard.eventsourcing.events import EventCodec
 from dockyard.eventsourcing.snapshots import SnapshotCodec
+
+
+@dataclass(frozen=True, slots=True)
+class AggregateDefinition:
+    """How the aggregates of one class are stored: the stream type, and the codecs of events and snapshots."""
+
+    name: str
+    events: EventCodec
+    snapshots: SnapshotCodec | None
 
 
 class Aggregate:
@@ -48,18 +58,15 @@ class Aggregate:
         position: The event store position of the last stored event. See `Projection.catch_up`.
     """
 
-    _type_name: ClassVar[str]
-    _codec: ClassVar[EventCodec]
-    _snapshots: ClassVar[SnapshotCodec | None]
+    _definition: ClassVar[AggregateDefinition]
     # The class attributes that are collections, of which each instance needs its own copy.
     _mutable_defaults: ClassVar[Sequence[str]]
 
     def __init_subclass__(
         cls, *, events: Iterable[type] = (), name: str = "", snapshot_every: int = 0, snapshot_version: int = 1
     ) -> None:
-        cls._type_name = name or cls.__name__
-        cls._codec = EventCodec(events)
-        cls._snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version) if snapshot_every else None
+        snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version) if snapshot_every else None
+        cls._definition = AggregateDefinition(name or cls.__name__, EventCodec(events), snapshots)
         cls._mutable_defaults = tuple(
             key for key in dir(cls) if not key.startswith("__") and isinstance(getattr(cls, key), list | dict | set)
         )
@@ -82,7 +89,7 @@ class Aggregate:
         """Build an aggregate from past events without a database, as a unit test does."""
         aggregate = cls(id)
         for event in events:
-            aggregate._advance(event)
+            advance(aggregate, event)
         return aggregate
 
     @property
@@ -104,13 +111,30 @@ class Aggregate:
             TypeError: If the class statement does not list the event's class in `events`.
             RuntimeError: If the aggregate was read from a repository, or its transaction has committed.
         """
-        if type(event) not in self._codec:
+        if type(event) not in self._definition.events:
             raise TypeError(f"add {type(event).__name__} to `events` in the class statement of {type(self).__name__}")
-        self._advance(event)
+        advance(self, event)
         self._recorded.append(event)
         if self._on_record is not None:
             self._on_record(event)
 
-    def _advance(self, event: object) -> None:
-        self.apply(event)
-        self.version += 1
+
+def definition_of(cls: type[Aggregate]) -> AggregateDefinition:
+    """Return how the aggregates of a class are stored."""
+    return cls._definition
+
+
+def advance(aggregate: Aggregate, event: object) -> None:
+    """Apply an event without recording it."""
+    aggregate.apply(event)
+    aggregate.version += 1
+
+
+def set_recorder(aggregate: Aggregate, on_record: Callable[[Any], None]) -> None:
+    """Pass each event that the aggregate records from now on to `on_record`."""
+    aggregate._on_record = on_record
+
+
+def is_new(aggregate: Aggregate) -> bool:
+    """Return whether the aggregate has recorded all of its events itself, and no transaction has had it yet."""
+    return aggregate._on_record is None and aggregate.version == len(aggregate.recorded_events)

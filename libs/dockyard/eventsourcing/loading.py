@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of, set_recorder
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
@@ -20,10 +20,10 @@ async def load_aggregates(
 ) -> dict[str, A | UnavailableError]:
     """Load the aggregates that exist, by id, in one query. An unreadable one maps to its error."""
     store = PostgresEventStore(connection)
-    if cls._snapshots:
-        streams = await store.load_from_snapshots(cls._type_name, ids, cls._snapshots.schema)
+    if snapshots := definition_of(cls).snapshots:
+        streams = await store.load_from_snapshots(definition_of(cls).name, ids, snapshots.schema)
     else:
-        streams = {key: (None, events) for key, events in (await store.load(cls._type_name, ids)).items()}
+        streams = {key: (None, events) for key, events in (await store.load(definition_of(cls).name, ids)).items()}
     loaded: dict[str, A | UnavailableError] = {}
     for aggregate_id, (state, events) in streams.items():
         try:
@@ -40,12 +40,12 @@ def restore(cls: type[A], events: Sequence[StoredEvent], state: str | None = Non
         UnavailableError: If an event cannot be decoded or applied. A newer release may have written it, so a retry on
             another replica can succeed.
     """
-    aggregate = cls(events[0].stream_id)
+    aggregate, definition = cls(events[0].stream_id), definition_of(cls)
     try:
-        if cls._snapshots and state is not None:
-            vars(aggregate).update(cls._snapshots.decode(state), version=events[0].version)
+        if definition.snapshots and state is not None:
+            vars(aggregate).update(definition.snapshots.decode(state), version=events[0].version)
         for event in events[state is not None :]:
-            aggregate._advance(cls._codec.decode(event.type, event.schema_version, event.data))
+            advance(aggregate, definition.events.decode(event.type, event.schema_version, event.data))
     except Exception as error:  # Upcasters and `apply` may raise anything.
         log.exception("event store: cannot replay a stream", extra={"stream_id": aggregate.id})
         raise UnavailableError(
@@ -58,7 +58,7 @@ def restore(cls: type[A], events: Sequence[StoredEvent], state: str | None = Non
 
 def make_read_only(aggregate: Aggregate) -> None:
     """Make `record` raise, because no transaction would store the event."""
-    aggregate._on_record = _reject_event
+    set_recorder(aggregate, _reject_event)
 
 
 def _reject_event(event: object) -> None:
@@ -76,5 +76,5 @@ def to_recorded(cls: type[Aggregate], event: StoredEvent) -> RecordedEvent:
         traceparent=event.traceparent,
         json=event.data,
         schema_version=event.schema_version,
-        _codec=cls._codec,
+        _codec=definition_of(cls).events,
     )

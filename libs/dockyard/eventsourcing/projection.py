@@ -10,7 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
 from dockyard.eventsourcing.projector import Projector
@@ -22,7 +22,8 @@ EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
 BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
 
 # The name becomes part of a PostgreSQL schema name, which has at most 63 characters.
-NAME_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,49}")
+NAME_LENGTH_MAX = 50
+NAME_PATTERN = re.compile(rf"[a-z_][a-z0-9_]{{0,{NAME_LENGTH_MAX - 1}}}")
 CATCH_UP_TIMEOUT_SECONDS = 5.0
 
 CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger))
@@ -51,7 +52,7 @@ class Projection:
         if not tables:
             raise ValueError(f"list the tables that projection {name} writes, so that a rebuild can replace them")
         self.name = name
-        self._classes = {cls._type_name: cls for cls in ([of] if isinstance(of, type) else of)}
+        self._classes = {definition_of(cls).name: cls for cls in ([of] if isinstance(of, type) else of)}
         self._tables = [item.name if isinstance(item, Table) else item.__table__.name for item in tables]
         self._handler = handler
         self._get_context = get_context

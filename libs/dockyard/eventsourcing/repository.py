@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from dockyard.core.context import ServiceContext
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing import tracking
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import load_aggregates, restore, to_recorded
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
@@ -105,7 +105,7 @@ class Repository(Generic[A]):
 
     async def _load_events(self, aggregate_id: str) -> Sequence[StoredEvent]:
         async with self._get_context().database.read() as connection:
-            streams = await PostgresEventStore(connection).load(self._cls._type_name, [aggregate_id])
+            streams = await PostgresEventStore(connection).load(definition_of(self._cls).name, [aggregate_id])
         if aggregate_id not in streams:
             raise tracking.not_found_error(self._cls, aggregate_id)
         return streams[aggregate_id]

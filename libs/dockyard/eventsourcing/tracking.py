@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import ConflictError, DockyardError, NotFoundError, UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of, is_new, set_recorder
 from dockyard.eventsourcing.loading import load_aggregates, make_read_only
 from dockyard.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, Snapshot
 
@@ -50,12 +50,12 @@ class _Tracked:
 def add(tx: "Transaction", aggregate: Aggregate) -> None:
     """Track a new aggregate and the events that it has recorded so far. See `Transaction.add`."""
     cls, aggregates = type(aggregate), _get_tracked(tx.unit).aggregates
-    if aggregate._on_record is not None or aggregate.version != len(aggregate.recorded_events):
+    if not is_new(aggregate):
         raise ValueError(f"{cls.__name__} {aggregate.id} is not new; changes to a loaded aggregate need no `tx.add`")
     if (cls, aggregate.id) in aggregates:
         raise _already_exists_error(aggregate)
     aggregates[cls, aggregate.id] = aggregate
-    aggregate._on_record = partial(_on_record, tx, aggregate)
+    set_recorder(aggregate, partial(_on_record, tx, aggregate))
     events = list(aggregate.recorded_events)
     for version, event in enumerate(events, start=1):
         _buffer(tx, aggregate, event, version)
@@ -84,14 +84,14 @@ async def load(tx: "Transaction", cls: type[A], aggregate_id: str, expected_vers
             f"{aggregate_id} is at version {aggregate.version}, not {expected_version}; read it again",
             code="concurrent-update",
         )
-    aggregate._on_record = partial(_on_record, tx, aggregate)
+    set_recorder(aggregate, partial(_on_record, tx, aggregate))
     tx.after_commit(partial(make_read_only, aggregate))
     return aggregate
 
 
 def not_found_error(cls: type[Aggregate], aggregate_id: str) -> NotFoundError:
     """Build the error for an aggregate that does not exist."""
-    return NotFoundError(f"{cls._type_name.lower()} {aggregate_id} not found")
+    return NotFoundError(f"{definition_of(cls).name.lower()} {aggregate_id} not found")
 
 
 def _get_tracked(unit: UnitOfWork) -> _Tracked:
@@ -116,12 +116,12 @@ def _buffer(tx: "Transaction", aggregate: Aggregate, event: object, version: int
     cls = type(aggregate)
     changes = _get_tracked(tx.unit).changes.setdefault(cls, {})
     change = changes.setdefault(aggregate.id, _Change(aggregate, version - 1))
-    schema, payload = cls._codec.encode(event)
+    schema, payload = definition_of(cls).events.encode(event)
     change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version))
-    if cls._snapshots:
-        cls._snapshots.check(aggregate)  # At every event, so that a missing annotation shows in the first test.
-        if version % cls._snapshots.every == 0:
-            change.snapshot = Snapshot(aggregate.version, cls._snapshots.encode(aggregate))
+    if snapshots := definition_of(cls).snapshots:
+        snapshots.check(aggregate)  # At every event, so that a missing annotation shows in the first test.
+        if version % snapshots.every == 0:
+            change.snapshot = Snapshot(aggregate.version, snapshots.encode(aggregate))
     tx.unit.defer(_write_changes, None)
 
 
@@ -130,20 +130,20 @@ async def _write_changes(unit: UnitOfWork, _items: list[None]) -> None:
     await unit.flush()
     tracked = _get_tracked(unit)
     changes, tracked.changes = tracked.changes, {}
-    for cls in sorted(changes, key=lambda cls: cls._type_name):
+    for cls in sorted(changes, key=lambda cls: definition_of(cls).name):
         await _append(unit, cls, list(changes[cls].values()))
 
 
 async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Change]) -> None:
     store = PostgresEventStore(unit.connection)
     requests = [AppendRequest(change.aggregate.id, change.expected_version, change.events) for change in changes]
-    for change, result in zip(changes, await store.append(cls._type_name, requests), strict=True):
+    for change, result in zip(changes, await store.append(definition_of(cls).name, requests), strict=True):
         if not isinstance(result, AppendResult):
             raise _conflict_error(change)
         change.aggregate.position = result.position
     snapshots = {change.aggregate.id: change.snapshot for change in changes if change.snapshot}
-    if cls._snapshots and snapshots:
-        await store.save_snapshots(cls._type_name, cls._snapshots.schema, snapshots)
+    if (codec := definition_of(cls).snapshots) and snapshots:
+        await store.save_snapshots(definition_of(cls).name, codec.schema, snapshots)
     unit.after_commit(partial(_on_commit, unit.context, cls, [(c.aggregate, c.aggregate.version) for c in changes]))
 
 
@@ -163,4 +163,4 @@ def _conflict_error(change: _Change) -> DockyardError:
 
 
 def _already_exists_error(aggregate: Aggregate) -> ConflictError:
-    return ConflictError(f"{aggregate._type_name.lower()} {aggregate.id} already exists")
+    return ConflictError(f"{definition_of(type(aggregate)).name.lower()} {aggregate.id} already exists")

@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 from dockyard.core.context import ServiceContext
 from dockyard.core.watcher import Watcher
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.loading import load_aggregates
 
 A = TypeVar("A", bound=Aggregate)
@@ -29,7 +29,7 @@ class AggregateWatcher(Generic[A]):
         self._cls = cls
         self._get = get
         self._recent: OrderedDict[str, A] = OrderedDict()
-        self._watcher = Watcher(context, f"aggregate-{cls._type_name}", self._load)
+        self._watcher = Watcher(context, f"aggregate-{definition_of(cls).name}", self._load)
 
     def on_commit(self, aggregates: Sequence[A]) -> None:
         """Deliver the aggregates that this replica has changed."""

@@ -193,6 +193,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "peer-unreachable": ProblemType("A required service cannot be reached.", RETRY),
     "saga-ownership-lost": ProblemType("Another replica has taken over the transaction.", RELOAD_STATE),
     "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
+    "invalid-result": ProblemType("A participant's result does not match the action's contract.", CHECK_OUTCOME),
     "timeout": ProblemType("A service did not respond in time.", CHECK_OUTCOME),
     "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),

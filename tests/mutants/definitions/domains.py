@@ -75,4 +75,11 @@ MUTANTS = (
         "lines, order.lines[0].unit_price or order.total, ",
         ("tests/integration/order/test_checkout_start.py",),
     ),
+    Mutant(
+        "an upcaster also runs on new events",
+        "libs/dockyard/eventsourcing/events.py",
+        "in range(version, schema.version):",
+        "in range(1, schema.version):",
+        ("tests/integration/eventsourcing/test_aggregates.py::test_an_upcaster_runs_on_old_events_only",),
+    ),
 )
