@@ -1,0 +1,113 @@
+"""The pure state machine that decides which call to an outside system a command needs next.
+
+A step has at most one started call. A command that depends on an unfinished call waits for it, and the runtime repeats
+that call to learn its outcome. An action is therefore never compensated while it is in doubt.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum, auto
+
+from dockyard.participant.barrier import ExecutionMode, Operation
+
+
+class CallKind(StrEnum):
+    """The functions of an external action, each of which calls the outside system."""
+
+    EXECUTE = "execute"
+    COMPENSATE = "compensate"
+    TRY = "try"
+    CONFIRM = "confirm"
+    CANCEL = "cancel"
+    CANCEL_IN_DOUBT = "cancel-in-doubt"
+
+
+class ActionStatus(Enum):
+    """The outcome of a step's action, according to its idempotency record."""
+
+    NOT_STARTED = auto()
+    IN_DOUBT = auto()
+    REJECTED = auto()
+    SUCCEEDED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class StepState:
+    """What the database records about one step of a distributed transaction.
+
+    Attributes:
+        action: The outcome of the step's action.
+        is_held: True if the action made a hold, and neither its confirm nor its cancel has started.
+        is_undo_requested: True if a compensation has arrived, even one that is still waiting.
+        started: The unfinished call of each operation that has one.
+    """
+
+    action: ActionStatus = ActionStatus.NOT_STARTED
+    is_held: bool = False
+    is_undo_requested: bool = False
+    started: Mapping[Operation, CallKind] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class StartCall:
+    """The decision to record a new call and then make it."""
+
+    kind: CallKind
+
+
+@dataclass(frozen=True, slots=True)
+class RepeatCall:
+    """The decision to make the command's unfinished call again."""
+
+    kind: CallKind
+
+
+@dataclass(frozen=True, slots=True)
+class WaitFor:
+    """The decision to finish another operation of the same step first, and then to decide again."""
+
+    operation: Operation
+
+
+class NoCall(Enum):
+    """The decisions that complete a command without calling the outside system."""
+
+    DONE = auto()
+    HOLD_NOT_FOUND = auto()
+
+
+Decision = StartCall | RepeatCall | WaitFor | NoCall
+
+
+def decide(operation: Operation, mode: ExecutionMode, step: StepState, *, can_cancel_in_doubt: bool) -> Decision:
+    """Decide what to do for a command that has no stored result yet."""
+    if operation in step.started:
+        return RepeatCall(step.started[operation])
+    match operation:
+        case Operation.DO:
+            return StartCall(CallKind.EXECUTE if mode is ExecutionMode.IMMEDIATE else CallKind.TRY)
+        case Operation.CONFIRM:
+            return _decide_confirm(step)
+        case Operation.UNDO:
+            return _decide_undo(step, can_cancel_in_doubt=can_cancel_in_doubt)
+
+
+def _decide_confirm(step: StepState) -> Decision:
+    if step.action in {ActionStatus.NOT_STARTED, ActionStatus.REJECTED}:
+        return NoCall.HOLD_NOT_FOUND
+    if step.is_undo_requested:
+        return NoCall.DONE
+    if step.action is ActionStatus.IN_DOUBT:
+        return WaitFor(Operation.DO)
+    return StartCall(CallKind.CONFIRM) if step.is_held else NoCall.DONE
+
+
+def _decide_undo(step: StepState, *, can_cancel_in_doubt: bool) -> Decision:
+    if step.action in {ActionStatus.NOT_STARTED, ActionStatus.REJECTED}:
+        return NoCall.DONE
+    if step.action is ActionStatus.IN_DOUBT:
+        is_try = step.started.get(Operation.DO) is CallKind.TRY
+        return StartCall(CallKind.CANCEL_IN_DOUBT) if is_try and can_cancel_in_doubt else WaitFor(Operation.DO)
+    if Operation.CONFIRM in step.started:
+        return WaitFor(Operation.CONFIRM)
+    return StartCall(CallKind.CANCEL if step.is_held else CallKind.COMPENSATE)
