@@ -11,6 +11,7 @@ from .eventsourcing.events import RecordedEvent as RecordedEvent
 from .eventsourcing.events import event as event
 from .messaging.topics import Topic as Topic
 from .participant.action import Action as Action
+from .participant.external.functions import ExternalCall as ExternalCall
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .saga.builder import Saga as Saga
 from .saga.coordinator import Coordinator as Coordinator

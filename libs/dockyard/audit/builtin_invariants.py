@@ -26,6 +26,7 @@ SELECT_HOLDS = text(
       FROM holds WHERE mode = 'reserve'
     """
 )
+COUNT_EXTERNAL_CALLS = text("SELECT count(*) FROM external_calls")
 SELECT_PREPARED = text(
     """
     SELECT gid, extract(epoch FROM now() - prepared) AS age_seconds
@@ -93,6 +94,13 @@ async def prepared_transactions_are_resolved(db: Databases) -> AsyncIterator[Fin
 
 
 @invariant
+async def external_calls_finish(db: Databases) -> AsyncIterator[Finding]:
+    """Wait until every call to an external system has a recorded result."""
+    for service, session in db.items():
+        yield InFlight(f"external calls in {service}", await session.scalar(COUNT_EXTERNAL_CALLS))
+
+
+@invariant
 async def messages_are_consumed(db: Databases) -> AsyncIterator[Finding]:
     """Wait until every message is published, and read by each subscriber that has ever run."""
     published = {stream: last for session in db.values() for stream, last in await session.execute(SELECT_PUBLISHED)}
@@ -134,6 +142,7 @@ BUILTIN_INVARIANTS = (
     sagas_finish,
     holds_are_resolved,
     prepared_transactions_are_resolved,
+    external_calls_finish,
     messages_are_consumed,
     projections_are_current,
     operator_warnings,

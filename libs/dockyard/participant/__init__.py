@@ -37,6 +37,8 @@ batch's rows with one query (`ActionHandler.prefetch`), or handle the whole batc
 (`Service.batch_action`). In two-phase commit each step has its own prepared transaction, so two steps of one
 transaction must not lock the same row.
 
+An action that must call an outside system is declared with `Service.external_action`. See `ExternalActionHandler`.
+
 `Service.command` gives the service's own endpoints the same idempotency and group commit, keyed by the client's
 `Idempotency-Key`. See `CommandHandler`.
 """

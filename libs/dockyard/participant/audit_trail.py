@@ -37,12 +37,15 @@ SELECT_ACTION_EFFECTS = text(
      ORDER BY created_at, step, operation LIMIT :limit
     """
 )
-# The rows of a prepared transaction are invisible until it commits, but its hold and `pg_prepared_xacts` show it.
+# The rows of a prepared transaction are invisible until it commits, but its hold and `pg_prepared_xacts` show it. An
+# external action is omitted, because its idempotency record commits before the prepare.
 SELECT_PREPARED_STEPS = text(
     """
     SELECT action, step, 'do', 'prepare', prepared, '{}'::bytea
       FROM holds JOIN pg_prepared_xacts ON gid = :gid_prefix || transaction_id || ' ' || step
      WHERE transaction_id = :transaction_id AND database = current_database()
+       AND NOT EXISTS (SELECT FROM barrier
+                        WHERE (transaction_id, step, inserted_by) = (holds.transaction_id, holds.step, 'do'))
     """
 )
 

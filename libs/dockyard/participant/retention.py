@@ -41,13 +41,14 @@ SELECT_OLD_TRANSACTIONS = text(
      ORDER BY transaction_id LIMIT :limit
     """
 )
-# Skips rows that are recent, or that another database transaction has locked.
+# Skips rows that are recent, that an unfinished external call needs, or that another database transaction has locked.
 DELETE_BARRIER_ROWS = text(
     """
     DELETE FROM barrier
      WHERE (transaction_id, step, operation) IN (
            SELECT transaction_id, step, operation FROM barrier
             WHERE transaction_id = ANY(:transaction_ids) AND created_at < now() - make_interval(secs => :seconds)
+              AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = barrier.transaction_id)
               FOR UPDATE SKIP LOCKED)
     """
 ).bindparams(*text_arrays("transaction_ids"))

@@ -61,13 +61,17 @@ class TwoPhaseResource:
             UnavailableError: If this attempt prepared nothing, for example because `deadline_at` has passed.
             InDoubtError: If the transaction may have been prepared. It is safe to retry.
         """
+        self.check_name(command)
+        outcome = await self._manager.prepare(_Prepare(command, vote), deadline_at)
+        return await self._replay(command) if outcome is None else outcome
+
+    def check_name(self, command: ActionCommand) -> None:
+        """Raise `InvalidRequestError` if the transaction id is too long for the name of a prepared transaction."""
         excess = len(self.store.gid(_prepared_name(command))) - GID_BYTES_MAX
         if excess > 0:
             raise InvalidRequestError(
                 f"the transaction_id of a prepare may have at most {len(command.transaction_id) - excess} characters"
             )
-        outcome = await self._manager.prepare(_Prepare(command, vote), deadline_at)
-        return await self._replay(command) if outcome is None else outcome
 
     async def finish(self, command: ActionCommand, *, wait_for_locks: bool) -> None:
         """Commit or roll back the prepared transaction of a confirm or a compensation, if there is one."""

@@ -246,6 +246,15 @@ class ServiceSettings(DatabaseSettings):
         description="How long a command that waits for an external system may delay the results of the other commands"
         " in its batch.",
     )
+    recovery_min_age_seconds: float = Field(
+        default=10.0,
+        ge=0,
+        le=3600,
+        description="Age at which an unfinished call to an external system, left by a failure or crash, is repeated.",
+    )
+    recovery_interval_seconds: float = Field(
+        default=5.0, gt=0, le=600, description="Interval between checks for unfinished calls to external systems."
+    )
     hold_resolve_interval_seconds: float = Field(
         default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
     )

@@ -46,6 +46,7 @@ from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.batch_action import BatchActionHandler, BatchFunction
 from dockyard.participant.command_handler import CommandHandler, CommandSettings
 from dockyard.participant.endpoints import create_servicer, trail_router
+from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
 from dockyard.participant.registered_action import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.participant.servicer import PARTICIPANT_SERVICE
@@ -251,6 +252,30 @@ class Service(Generic[S]):
         those of `action`.
         """
         return lambda handler: self.add_action(BatchActionHandler(lambda: self.context, action, handler, labels))
+
+    def external_action(
+        self,
+        action: Action[RequestT, ResultT],
+        *,
+        labels: ActionLabels | None = None,
+        timeout_seconds: float = CALL_TIMEOUT_SECONDS,
+    ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
+        """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
+
+        The function runs outside any database transaction, and is repeated until it returns or raises `RejectedError`.
+        See `dockyard.participant.ExternalActionHandler` for an example and the guarantees.
+
+        Args:
+            action: The contract, whose `participant` is this service.
+            labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
+            timeout_seconds: The deadline of one call of a function, which `http_client` obeys. Defaults to 8.
+
+        Raises:
+            ValueError: If the action belongs to another service, or is already implemented.
+        """
+        return lambda function: self.add_action(
+            ExternalActionHandler(lambda: self.context, action, function, labels, timeout_seconds)
+        )
 
     def add_action(self, registered: ActionT) -> ActionT:
         """Register an implementation of an action. `action` and its variants call this."""

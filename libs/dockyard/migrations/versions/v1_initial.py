@@ -7,6 +7,7 @@ from dockyard.cluster.postgres_lease_store import LEASES_DDL
 from dockyard.eventsourcing.projection_updater import PROJECTIONS_DDL
 from dockyard.eventsourcing.store import EVENTS_DDL
 from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from dockyard.participant.external.call_table import EXTERNAL_CALLS_DDL
 from dockyard.participant.postgres_barrier import BARRIER_DDL
 from dockyard.saga.admin.audit_log import OPERATOR_ACTIONS_DDL
 from dockyard.saga.postgres_log import SAGA_DDL
@@ -25,6 +26,7 @@ STATEMENTS = (
     *PROJECTIONS_DDL,
     # Participants
     *BARRIER_DDL,
+    *EXTERNAL_CALLS_DDL,
     # Choreography
     *DEFERRED_EVENTS_DDL,
     # Coordinators

@@ -37,7 +37,7 @@ class StepState:
 
     Attributes:
         action: The outcome of the step's action.
-        is_held: True if the action made a hold, and neither its confirm nor its cancel has started.
+        is_held: True if the action's hold has not been released.
         is_undo_requested: True if a compensation has arrived, even one that is still waiting.
         started: The unfinished call of each operation that has one.
     """
@@ -59,8 +59,6 @@ class StartCall:
 class RepeatCall:
     """The decision to make the command's unfinished call again."""
 
-    kind: CallKind
-
 
 @dataclass(frozen=True, slots=True)
 class WaitFor:
@@ -72,7 +70,10 @@ class WaitFor:
 class NoCall(Enum):
     """The decisions that complete a command without calling the outside system."""
 
-    DONE = auto()
+    # The action is not in effect, or is being compensated.
+    NO_EFFECT = auto()
+    # The action is in effect and needs no confirm.
+    ALREADY_FINAL = auto()
     HOLD_NOT_FOUND = auto()
 
 
@@ -82,7 +83,7 @@ Decision = StartCall | RepeatCall | WaitFor | NoCall
 def decide(operation: Operation, mode: ExecutionMode, step: StepState, *, can_cancel_in_doubt: bool) -> Decision:
     """Decide what to do for a command that has no stored result yet."""
     if operation in step.started:
-        return RepeatCall(step.started[operation])
+        return RepeatCall()
     match operation:
         case Operation.DO:
             return StartCall(CallKind.EXECUTE if mode is ExecutionMode.IMMEDIATE else CallKind.TRY)
@@ -96,15 +97,15 @@ def _decide_confirm(step: StepState) -> Decision:
     if step.action in {ActionStatus.NOT_STARTED, ActionStatus.REJECTED}:
         return NoCall.HOLD_NOT_FOUND
     if step.is_undo_requested:
-        return NoCall.DONE
+        return NoCall.NO_EFFECT
     if step.action is ActionStatus.IN_DOUBT:
         return WaitFor(Operation.DO)
-    return StartCall(CallKind.CONFIRM) if step.is_held else NoCall.DONE
+    return StartCall(CallKind.CONFIRM) if step.is_held else NoCall.ALREADY_FINAL
 
 
 def _decide_undo(step: StepState, *, can_cancel_in_doubt: bool) -> Decision:
     if step.action in {ActionStatus.NOT_STARTED, ActionStatus.REJECTED}:
-        return NoCall.DONE
+        return NoCall.NO_EFFECT
     if step.action is ActionStatus.IN_DOUBT:
         is_try = step.started.get(Operation.DO) is CallKind.TRY
         return StartCall(CallKind.CANCEL_IN_DOUBT) if is_try and can_cancel_in_doubt else WaitFor(Operation.DO)

@@ -1,0 +1,187 @@
+"""Actions that call an outside system, as declared with `Service.external_action`."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.backlog_monitor import BacklogMonitor
+from dockyard.errors import RejectedError, StartupError
+from dockyard.participant.action import Action
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.audit_trail import ActionLabels
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
+from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
+from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
+from dockyard.participant.external.plan import CallKind
+from dockyard.participant.external.recovery import CallRecovery
+from dockyard.participant.external.transactions import Waiting
+from dockyard.participant.handler_calls import Prefetch
+from dockyard.participant.pending_outcomes import Pending
+from dockyard.participant.registered_action import RegisteredAction
+from dockyard.participant.results import from_outcome, to_result
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.runtime.failpoints import declare
+from dockyard.transaction import Transaction
+
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+T = TypeVar("T")
+
+CallFunction = Callable[[ExternalCall, RequestT], Awaitable[ResultT]]
+
+CALL_TIMEOUT_SECONDS = 8.0
+TCC_KINDS = (CallKind.TRY, CallKind.CONFIRM, CallKind.CANCEL)
+
+
+class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
+    """An action that calls an outside system, which was declared with `Service.external_action`.
+
+    The framework commits the request, calls the function outside any transaction, and commits the result::
+
+        consulate = service.http_client("consulate")
+
+        @service.external_action(APPLY_FOR_VISA)
+        async def apply(call: ExternalCall, request: VisaRequest) -> Visa:
+            headers = {"Idempotency-Key": call.idempotency_key}
+            response = await consulate().post("/visas", json=request.model_dump(), headers=headers)
+            if response.status_code == 403:
+                raise RejectedError("the visa was refused", code="visa-refused")
+            return Visa.model_validate(response.raise_for_status().json())
+
+        @apply.compensate
+        async def withdraw(call: ExternalCall, visa: Visa) -> None:
+            (await consulate().put(f"/visas/{visa.number}/withdrawal")).raise_for_status()
+
+    A function is called **at least once**, so the outside system must recognise a repeated call and repeat its answer.
+    Raise `RejectedError` only if no attempt can have had an effect; see `ExternalCall.is_retry`. After any other
+    exception or a crash the caller gets `InDoubtError`, and the call is repeated until it returns: by the caller's
+    retry, or by any replica after `RECOVERY_MIN_AGE_SECONDS`. An action that is in doubt is repeated before it is
+    compensated, so a compensation always receives a result.
+
+    The service needs no tables of its own. To keep records or publish events, use the `before` and `after` hooks, which
+    take effect **exactly once**. The hooks of one transaction and step never run concurrently. The request is stored
+    only until its call has finished.
+
+    TCC and two-phase commit both need `try_`, `confirm` and `cancel`, because an outside system cannot join a prepared
+    transaction. In a choreography, the rule's event is published when the result is committed.
+    """
+
+    is_slow = True
+
+    def __init__(
+        self,
+        get_context: Callable[[], ServiceContext],
+        action: Action[RequestT, ResultT],
+        function: CallFunction[RequestT, ResultT],
+        labels: ActionLabels | None = None,
+        timeout_seconds: float = CALL_TIMEOUT_SECONDS,
+    ) -> None:
+        super().__init__(get_context, action, labels)
+        self._main: ExternalFunction[Any] = ExternalFunction(function)
+        self._functions = DeclaredFunctions(
+            action, {CallKind.EXECUTE: self._main}, timeout_seconds, self.find_purged_result
+        )
+        declare(*call_failpoints(action.participant))
+
+    def compensate(self, function: CallFunction[ResultT, None]) -> ExternalFunction[ResultT]:
+        """Declare `async def function(call, result)`, which reverses the action or a confirmed hold."""
+        return self._add(CallKind.COMPENSATE, function)
+
+    def try_(self, function: CallFunction[RequestT, ResultT]) -> CallFunction[RequestT, ResultT]:
+        """Declare `async def function(call, request)`, which makes a hold. It shares the action's hooks."""
+        self._add(CallKind.TRY, function)
+        return function
+
+    def confirm(self, function: CallFunction[ResultT, None]) -> ExternalFunction[ResultT]:
+        """Declare `async def function(call, result)`, which makes a hold final."""
+        return self._add(CallKind.CONFIRM, function)
+
+    def cancel(self, function: CallFunction[ResultT, None]) -> ExternalFunction[ResultT]:
+        """Declare `async def function(call, result)`, which releases a hold that was not confirmed."""
+        return self._add(CallKind.CANCEL, function)
+
+    def cancel_in_doubt(self, function: CallFunction[RequestT, None]) -> ExternalFunction[RequestT]:
+        """Declare `async def function(call, request)`, which cancels a try whose outcome is unknown.
+
+        This is optional: without it, the try is repeated and then cancelled. Use it only if the outside system can
+        cancel by `call.action_key`, and rejects a try that arrives afterwards. The try's `after` hook then never runs.
+        """
+        return self._add(CallKind.CANCEL_IN_DOUBT, function)
+
+    def before(self, hook: Hook[RequestT]) -> Hook[RequestT]:
+        """Declare `async def hook(tx, request)`, which commits before the action or its try phase is first called.
+
+        If the hook raises, nothing is called. `tx.mode` tells the action and the try phase apart.
+        """
+        return self._main.before(hook)
+
+    def after(self, hook: Hook[ResultT | RejectedError]) -> Hook[ResultT | RejectedError]:
+        """Declare `async def hook(tx, outcome)`, which commits with the result or rejection of the action or its try.
+
+        If the hook raises, the call stays unfinished and is repeated.
+        """
+        return self._main.after(hook)
+
+    def prefetch(self, load: Callable[[Transaction, Sequence[tuple[str, str]]], Awaitable[T]]) -> Prefetch[T]:
+        """Declare `async def load(tx, steps)`, which loads the rows for the hooks of a whole batch with one query.
+
+        `steps` holds the `(tx.id, tx.step)` of each hook. The action's own `before` hook is not included, because its
+        step has no rows yet. The returned rows stay in the session, where `session.get` finds them without a query.
+        """
+        prefetch = self._functions.prefetch = Prefetch(load)
+        return prefetch
+
+    def start(self, context: ServiceContext) -> None:
+        """Start the action for one run. Raises `StartupError` if it has only some of the TCC functions."""
+        missing = [kind for kind in TCC_KINDS if kind not in self._functions.by_kind]
+        if 0 < len(missing) < len(TCC_KINDS):
+            decorators = " and ".join(map(self._functions.decorator_name, missing))
+            raise StartupError(f"{self.action.name} has only some of the TCC functions: add {decorators}")
+        super().start(context)
+        context.get(_start_backlog_monitor)
+        context.get(self._create_recovery)
+
+    async def execute(
+        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
+    ) -> ResultT | None:
+        """Execute a command, and wait for the outside system. The framework calls this."""
+        outcome = await runtime.context.get(self._create_executor).execute(command, options)
+        return to_result(outcome, self.action.result_codec)
+
+    async def execute_in_unit(
+        self, runtime: ParticipantRuntime, unit: UnitOfWork, commands: Sequence[ActionCommand]
+    ) -> list[Any]:
+        """Record commands in the caller's unit of work, and make their calls after its commit."""
+        recorder = runtime.context.get(self._create_executor).recorder
+        progress = await recorder.begin(unit, commands, wait_for_locks=True, will_call=False)
+        codec = self.action.result_codec
+        outcomes = [
+            Pending() if isinstance(item, UnfinishedCall | Waiting) else from_outcome(item, codec) for item in progress
+        ]
+        pending = [command for command, outcome in zip(commands, outcomes, strict=True) if isinstance(outcome, Pending)]
+        unit.after_commit(partial(runtime.context.get(self._create_recovery).enqueue, pending))
+        return outcomes
+
+    async def recover(self) -> None:
+        """Repeat the unfinished calls that are older than `RECOVERY_MIN_AGE_SECONDS` now, for example in a test."""
+        await self._get_context().get(self._create_recovery).recover()
+
+    def _add(self, kind: CallKind, function: CallFunction[T, Any]) -> ExternalFunction[T]:
+        declared = self._functions.by_kind[kind] = ExternalFunction(function)
+        return declared
+
+    def _create_executor(self, context: ServiceContext) -> ExternalExecutor:
+        return ExternalExecutor(context, self._functions)
+
+    def _create_recovery(self, context: ServiceContext) -> CallRecovery:
+        recovery = CallRecovery(context, self.action, context.get(self._create_executor).run)
+        context.add_task(recovery.run_workers)
+        context.add_task(recovery.run_periodically)
+        return recovery
+
+
+def _start_backlog_monitor(context: ServiceContext) -> None:
+    context.add_task(BacklogMonitor(context.database, [CALLS_BACKLOG], context.clock).run)

@@ -1,0 +1,213 @@
+"""The `external_calls` table: the commands of external actions that have begun and have no result yet.
+
+A row holds everything that is needed to finish its command after a crash, and is deleted when the result is stored. The
+idempotency record of a step's action serves as the lock of that step.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from msgspec.structs import replace
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.participant.action import Action
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import BarrierKey, ExecutionMode, Operation
+from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
+from dockyard.participant.holds import step_columns
+from dockyard.participant.results import StoredResult
+
+EXTERNAL_CALLS_DDL = (
+    """
+    CREATE TABLE external_calls (
+        transaction_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
+        action text COLLATE "C" NOT NULL,
+        mode text COLLATE "C" NOT NULL,
+        coordinator text COLLATE "C" NOT NULL,
+        hold_timeout_ms int NOT NULL,
+        fingerprint bytea NOT NULL,
+        kind text COLLATE "C",
+        argument bytea NOT NULL,
+        attempted boolean NOT NULL,
+        created_at timestamptz NOT NULL DEFAULT now(),
+        PRIMARY KEY (transaction_id, step, operation)
+    )
+    """,
+)
+
+_COLUMNS = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
+_STEPS = "unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)"
+
+LOCK_STEPS = text(
+    f"""
+    SELECT FROM barrier JOIN {_STEPS}
+     WHERE operation = 'do' ORDER BY barrier.transaction_id, barrier.step FOR UPDATE OF barrier
+    """  # Only constants are interpolated.
+).bindparams(*text_arrays("transaction_ids", "steps"))
+# Omits the row with which a compensation blocks an action that never ran.
+SELECT_RECORDS = text(
+    f"""
+    SELECT transaction_id, step, operation, result,
+           EXISTS (SELECT FROM holds WHERE (transaction_id, step) = (barrier.transaction_id, barrier.step))
+      FROM barrier JOIN {_STEPS} WHERE inserted_by = operation
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("transaction_ids", "steps"))
+SELECT_CALLS = text(f"SELECT {_COLUMNS} FROM external_calls JOIN {_STEPS}").bindparams(  # noqa: S608
+    *text_arrays("transaction_ids", "steps")
+)
+SELECT_OLD_CALLS = text(
+    f"""
+    SELECT {_COLUMNS} FROM external_calls
+     WHERE (transaction_id, step, operation) > (:transaction_id, :step, :operation)
+       AND action = :action AND created_at < now() - make_interval(secs => :seconds)
+     ORDER BY transaction_id, step, operation LIMIT :limit
+    """  # noqa: S608  # Only constants are interpolated.
+)
+UPSERT_CALLS = text(
+    f"""
+    INSERT INTO external_calls ({_COLUMNS}, action)
+    SELECT * FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints,
+                         :kinds, :arguments, :attempted, :actions)
+    ON CONFLICT (transaction_id, step, operation) DO UPDATE
+       SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted)
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(
+    *text_arrays("transaction_ids", "steps", "operations", "modes", "coordinators", "kinds", "actions"),
+    *bytea_arrays("fingerprints", "arguments"),
+    *integer_arrays("timeouts_ms"),
+    *boolean_arrays("attempted"),
+)
+DELETE_CALLS = text(
+    """
+    DELETE FROM external_calls AS calls
+     USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
+     WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
+    """
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
+# For the backlog monitor: the age of the oldest unfinished call, and their number.
+CALLS_BACKLOG = text(
+    """
+    SELECT 'external calls', coalesce(extract(epoch FROM now() - min(created_at)), 0)::float8, count(*), 0
+      FROM external_calls
+    """
+)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class UnfinishedCall:
+    """A row of `external_calls`.
+
+    Attributes:
+        command: The command that needs the call.
+        kind: The function to call, or None while the command waits for another call of its step.
+        argument: The encoded request or result that the function receives.
+        attempted: True if the function may have been called before.
+    """
+
+    command: ActionCommand
+    kind: CallKind | None = None
+    argument: bytes = field(default=b"", repr=False)
+    attempted: bool = False
+
+
+@dataclass(slots=True)
+class StepRecords:
+    """The idempotency records, the hold and the unfinished calls of one step, each by operation."""
+
+    results: dict[Operation, StoredResult | None] = field(default_factory=dict)
+    calls: dict[Operation, UnfinishedCall] = field(default_factory=dict)
+    is_held: bool = False
+
+    @property
+    def state(self) -> StepState:
+        """The summary from which the next call is decided."""
+        if Operation.DO not in self.results:
+            status = ActionStatus.NOT_STARTED
+        elif (result := self.results[Operation.DO]) is None:
+            status = ActionStatus.IN_DOUBT
+        else:
+            status = ActionStatus.REJECTED if result.code else ActionStatus.SUCCEEDED
+        started = {operation: call.kind for operation, call in self.calls.items() if call.kind is not None}
+        return StepState(status, self.is_held, Operation.UNDO in self.results, started)
+
+
+async def lock_steps(connection: Connection, commands: Sequence[ActionCommand]) -> None:
+    """Lock the commands' steps until the transaction ends. Only a later statement sees what the last owner wrote."""
+    if commands:
+        await connection.execute(LOCK_STEPS, step_columns(commands))
+
+
+async def load_steps(connection: Connection, commands: Sequence[ActionCommand]) -> dict[tuple[str, str], StepRecords]:
+    """Return the records of the steps of one action's commands, by `step_key`."""
+    steps = {command.step_key: StepRecords() for command in commands}
+    if not commands:
+        return steps
+    values = step_columns(commands)
+    for transaction_id, step, operation, result, is_held in await connection.execute(SELECT_RECORDS, values):
+        records = steps[transaction_id, step]
+        records.results[Operation(operation)] = None if result is None else StoredResult.decode(result)
+        records.is_held = is_held
+    for row in await connection.execute(SELECT_CALLS, values):
+        call = _to_call(commands[0].action, row)
+        steps[call.command.step_key].calls[call.command.operation] = call
+    return steps
+
+
+async def find_unfinished(connection: Connection, commands: Sequence[ActionCommand]) -> set[BarrierKey]:
+    """Return the keys of the unfinished calls of the commands' steps."""
+    rows = await connection.execute(SELECT_CALLS, step_columns(commands))
+    return {BarrierKey(row[0], row[1], Operation(row[2])) for row in rows}
+
+
+async def list_old_calls(
+    connection: Connection, action: Action[Any, Any], age_seconds: float, after: BarrierKey | None, limit: int
+) -> list[UnfinishedCall]:
+    """Return one page of an action's calls that are older than `age_seconds`, in key order."""
+    cursor = (after.transaction_id, after.step, after.operation.value) if after else ("", "", "")
+    values: dict[str, Any] = dict(zip(("transaction_id", "step", "operation"), cursor, strict=True))
+    values |= {"action": action.name, "seconds": age_seconds, "limit": limit}
+    return [_to_call(action, row) for row in await connection.execute(SELECT_OLD_CALLS, values)]
+
+
+async def save_calls(connection: Connection, calls: Collection[UnfinishedCall]) -> None:
+    """Insert or update unfinished calls."""
+    if not calls:
+        return
+    commands = [call.command for call in calls]
+    values = {
+        **_key_columns(commands),
+        "actions": [command.action.name for command in commands],
+        "modes": [command.mode.value for command in commands],
+        "coordinators": [command.coordinator for command in commands],
+        "timeouts_ms": [command.hold_timeout_ms for command in commands],
+        "fingerprints": [command.claim_request.fingerprint for command in commands],
+        "kinds": [call.kind and call.kind.value for call in calls],
+        "arguments": [call.argument for call in calls],
+        "attempted": [call.attempted for call in calls],
+    }
+    await connection.execute(UPSERT_CALLS, values)
+
+
+async def delete_calls(connection: Connection, commands: Sequence[ActionCommand]) -> None:
+    """Delete the calls of commands that now have a result, and with them the stored requests."""
+    await connection.execute(DELETE_CALLS, _key_columns(commands))
+
+
+def _key_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
+    return step_columns(commands) | {"operations": [command.operation.value for command in commands]}
+
+
+def _to_call(action: Action[Any, Any], row: Any) -> UnfinishedCall:
+    transaction_id, step, operation, mode, coordinator, timeout_ms, fingerprint, kind, argument, attempted = row
+    request = action.request_codec.decode(argument) if operation == Operation.DO else None
+    command = ActionCommand(
+        action, transaction_id, Operation(operation), request, step, ExecutionMode(mode), coordinator, timeout_ms
+    )
+    # A newer version of the request type may encode the same request differently.
+    command.claim_request = replace(command.claim_request, fingerprint=fingerprint)
+    return UnfinishedCall(command, kind and CallKind(kind), argument, attempted)

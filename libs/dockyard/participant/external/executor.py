@@ -1,0 +1,195 @@
+"""The execution of an external action's commands: begin, call the outside system, finish."""
+
+import asyncio
+import math
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, InDoubtError, RejectedError
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.external.call_table import UnfinishedCall
+from dockyard.participant.external.functions import (
+    DeclaredFunctions,
+    ManualActionRequiredError,
+    decode_argument,
+    identify_call,
+)
+from dockyard.participant.external.plan import CallKind
+from dockyard.participant.external.transactions import CallRecorder, CompletedCall, Progress, Waiting
+from dockyard.participant.handler_calls import check_result
+from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, to_outcome
+from dockyard.participant.two_phase import TwoPhaseResource
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.failpoints import failpoint
+from dockyard.runtime.request_context import current_request, use_request_context
+from dockyard.runtime.single_flight import SingleFlight
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import use_context
+
+# Responses arrive one by one. While other calls are in flight, a batch waits up to this long for more results, so that
+# they share one commit.
+FINISH_LINGER_SECONDS = 0.008
+# A function that ignores its deadline is cancelled this much later. One that obeys it raises a more precise error.
+CANCEL_DELAY_SECONDS = 1.0
+
+log = get_logger(__name__)
+
+
+def call_failpoints(service: str) -> tuple[str, str]:
+    """Return the names of the failpoints before and after a service's calls to outside systems."""
+    return f"{service}.call.before", f"{service}.call.after"
+
+
+class ExternalExecutor:
+    """The executor of one external action in one run of a service.
+
+    Attributes:
+        recorder: Writes the intents and results.
+    """
+
+    def __init__(self, context: ServiceContext, functions: DeclaredFunctions) -> None:
+        self.recorder = CallRecorder(functions)
+        self._context = context
+        self._functions = functions
+        self._two_phase = context.get(TwoPhaseResource)
+        self._calls_in_flight = 0
+        name = functions.action.name
+        self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
+        self._begin_batcher: Batcher[ActionCommand, Progress] = Batcher(
+            f"begin {name}",
+            partial(self._begin, wait_for_locks=False),
+            key=lambda command: command.step_key,
+            blocked_handler=partial(self._begin, wait_for_locks=True),
+            monotonic=context.clock.monotonic,
+        )
+        self._finish_batcher: Batcher[CompletedCall, Outcome] = Batcher(
+            f"finish {name}",
+            partial(self._finish, wait_for_locks=False),
+            key=lambda item: item.call.command.step_key,
+            blocked_handler=partial(self._finish, wait_for_locks=True),
+            linger=lambda _, waited_seconds: FINISH_LINGER_SECONDS - waited_seconds if self._calls_in_flight else 0.0,
+        )
+        for component in (self._single_flight, self._begin_batcher, self._finish_batcher):
+            context.on_drain(component.drain)
+
+    async def execute(self, command: ActionCommand, options: CommandOptions) -> Outcome:
+        """Execute a command, including its part in two-phase commit."""
+        if command.mode is ExecutionMode.PREPARE:
+            if command.operation is Operation.DO:
+                return await self._prepare(command, options.deadline_at)
+            await self._two_phase.finish(command, wait_for_locks=options.wait_for_locks)
+        return await self.run(command, options.deadline_at)
+
+    async def run(self, command: ActionCommand, deadline_at: float = math.inf) -> StoredResult:
+        """Bring a command to its stored result, or join an identical command that is already in flight.
+
+        The shared work includes both transactions. Otherwise a duplicate could find the call unfinished, and repeat it
+        after its result has been stored.
+
+        Raises:
+            UnavailableError: If this attempt has not begun anything.
+            InDoubtError: If the command has begun. Recovery finishes it if the caller does not retry.
+        """
+        key = command.key, command.claim_request.fingerprint
+        return await self._single_flight.run(key, partial(self._run, command, deadline_at))
+
+    async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
+        with use_context(command.trace_context):
+            progress = await self._begin_batcher.submit(command, deadline=deadline_at)
+            if isinstance(progress, Exception):
+                raise progress
+            with _reporting_in_doubt(command):
+                # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
+                while isinstance(progress, Waiting):
+                    await self.run(progress.blocker)
+                    progress = await self._begin_batcher.submit(command)
+                if isinstance(progress, UnfinishedCall):
+                    result = await self._call(progress, deadline_at)
+                    progress = await self._finish_batcher.submit(CompletedCall(progress, result))
+                if isinstance(progress, Exception):
+                    raise progress
+                return progress
+
+    async def _prepare(self, command: ActionCommand, deadline_at: float) -> Outcome:
+        """Make a hold at the outside system, and then prepare the transaction that starts its confirm."""
+        # A rejected step is not compensated, so it must be rejected before the hold is made.
+        self._two_phase.check_name(command)
+        await self._two_phase.store.require_support()
+        result = await self.run(command, deadline_at)
+        if result.code:
+            return result
+        with _reporting_in_doubt(command):
+            outcome = await self._two_phase.prepare(command, partial(self.recorder.vote, command), deadline_at)
+            if isinstance(outcome, Exception):
+                raise outcome
+            return outcome
+
+    async def _call(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
+        """Call the outside system, and return the result to store. Only an action or a try can be rejected."""
+        codec = self._functions.action.result_codec
+        before_call, after_call = call_failpoints(self._context.name)
+        failpoint(before_call)
+        try:
+            value = await self._call_function(call, deadline_at)
+        except RejectedError as rejection:
+            if call.command.operation is not Operation.DO:
+                raise ManualActionRequiredError(rejection.message, code=rejection.code) from rejection
+            value = rejection
+        failpoint(after_call)
+        if call.command.operation is not Operation.DO:
+            return NO_EFFECT if call.kind is CallKind.CANCEL_IN_DOUBT else StoredResult(call.argument)
+        outcome = to_outcome(value, codec)
+        assert isinstance(outcome, StoredResult), "a result or a rejection is always stored"
+        return outcome
+
+    async def _call_function(self, call: UnfinishedCall, deadline_at: float) -> Any:
+        assert call.kind is not None, "a waiting command has no call"
+        command, function = call.command, self._functions.get(call.kind).function
+        timeout_seconds = self._functions.timeout_seconds
+        deadline_at = min(deadline_at, self._context.clock.monotonic() + timeout_seconds)
+        argument = decode_argument(command, call.kind, call.argument)
+        self._calls_in_flight += 1
+        try:
+            with use_request_context(replace(current_request(), deadline=deadline_at)):
+                async with asyncio.timeout(timeout_seconds + CANCEL_DELAY_SECONDS):
+                    value = await function(identify_call(command, is_retry=call.attempted), argument)
+        except TimeoutError as error:
+            raise InDoubtError(f"{function.__name__} timed out; retry the same command") from error
+        finally:
+            self._calls_in_flight -= 1
+        return check_result(function, value, command.action.result_codec) if command.operation is Operation.DO else None
+
+    async def _begin(self, commands: Sequence[ActionCommand], *, wait_for_locks: bool) -> list[Progress]:
+        async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
+            return await self.recorder.begin(unit, commands, wait_for_locks=wait_for_locks, will_call=True)
+
+    async def _finish(self, completed: Sequence[CompletedCall], *, wait_for_locks: bool) -> list[Outcome]:
+        async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
+            return await self.recorder.finish(unit, completed, wait_for_locks=wait_for_locks)
+
+
+@contextmanager
+def _reporting_in_doubt(command: ActionCommand) -> Iterator[None]:
+    """Convert every error to `InDoubtError`, for a command that has begun.
+
+    Any other class would tell the caller that the command has no effect, but recovery will complete it.
+    """
+    try:
+        yield
+    except InDoubtError:
+        raise
+    except DockyardError as error:
+        # Always set a retry delay: it shows the caller that a dependency is failing, not this command.
+        seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
+        raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error
+    except Exception as error:
+        name = command.action.name
+        log.exception("external action failed", extra={"action": name, "transaction_id": command.transaction_id})
+        raise InDoubtError(f"{name} failed after it had begun; see the service's log", code="internal") from error

@@ -1,0 +1,128 @@
+"""The functions that call an outside system, and what they receive."""
+
+import hashlib
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import InDoubtError, InvalidRequestError
+from dockyard.participant.action import Action
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.external.plan import CallKind
+from dockyard.participant.handler_calls import Prefetch
+from dockyard.transaction import Transaction
+
+T = TypeVar("T")
+
+Hook = Callable[[Transaction, T], Awaitable[None]]
+
+
+class ManualActionRequiredError(InDoubtError):
+    """An error for a call that the outside system keeps refusing, and that an operator must look into.
+
+    The call stays unfinished, and recovery repeats it with a growing delay of up to an hour. A `RejectedError` from a
+    confirm, cancel or compensation is converted to this error.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class ExternalCall:
+    """The identity of one call to an outside system, which every function of an external action receives.
+
+    Attributes:
+        transaction_id: The id of the distributed transaction.
+        step: Tells several calls of the action in one transaction apart.
+        idempotency_key: 32 hexadecimal digits that are the same whenever this call is repeated, on any replica. Send
+            them to the outside system, for example as the `Idempotency-Key` header.
+        action_key: The `idempotency_key` of the step's action or try phase.
+        is_retry: True if an earlier attempt may have reached the outside system.
+    """
+
+    transaction_id: str
+    step: str
+    idempotency_key: str
+    action_key: str
+    is_retry: bool
+
+
+def identify_call(command: ActionCommand, *, is_retry: bool) -> ExternalCall:
+    """Return the identity of the call that a command needs. A command needs at most one."""
+
+    def derive_key(operation: str) -> str:
+        parts = (command.action.participant, command.transaction_id, command.step, operation)
+        return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
+
+    return ExternalCall(command.transaction_id, command.step, derive_key(command.operation), derive_key("do"), is_retry)
+
+
+class ExternalFunction(Generic[T]):
+    """A confirm, cancel or compensation of an external action. Its decorators add writes to the service's database.
+
+    Attributes:
+        function: The decorated function.
+        before_hook: The function that was decorated with `before`, if any.
+        after_hook: The function that was decorated with `after`, if any.
+    """
+
+    def __init__(self, function: Callable[[ExternalCall, T], Awaitable[Any]]) -> None:
+        self.function = function
+        self.before_hook: Hook[T] | None = None
+        self.after_hook: Hook[T] | None = None
+
+    def before(self, hook: Hook[T]) -> Hook[T]:
+        """Declare `async def hook(tx, argument)`, which commits once, before the first call."""
+        self.before_hook = hook
+        return hook
+
+    def after(self, hook: Hook[T]) -> Hook[T]:
+        """Declare `async def hook(tx, argument)`, which commits once, after the call has succeeded."""
+        self.after_hook = hook
+        return hook
+
+
+def decode_argument(command: ActionCommand, kind: CallKind, argument: bytes) -> Any:
+    """Return the request or the result that a function of the given kind receives."""
+    takes_request = kind in {CallKind.EXECUTE, CallKind.TRY, CallKind.CANCEL_IN_DOUBT}
+    return (command.action.request_codec if takes_request else command.action.result_codec).decode(argument)
+
+
+@dataclass(slots=True)
+class DeclaredFunctions:
+    """Everything that a service has declared for one external action.
+
+    Attributes:
+        action: The contract.
+        by_kind: The functions that call the outside system.
+        timeout_seconds: The deadline of one call of a function.
+        find_purged_result: Rebuilds the action's result after its idempotency record was purged.
+        prefetch: Loads the rows for the hooks of a batch.
+    """
+
+    action: Action[Any, Any]
+    by_kind: dict[CallKind, ExternalFunction[Any]]
+    timeout_seconds: float
+    find_purged_result: Callable[[UnitOfWork, ActionCommand], Awaitable[Any]]
+    prefetch: Prefetch[Any] | None = None
+
+    def get(self, kind: CallKind) -> ExternalFunction[Any]:
+        """Return a function. Raises `InvalidRequestError`, which is not stored, if it was not declared."""
+        if kind not in self.by_kind:
+            raise InvalidRequestError(
+                f"{self.action.name} has no {kind} function: declare it with {self.decorator_name(kind)}"
+            )
+        return self.by_kind[kind]
+
+    def hooks(self, kind: CallKind) -> ExternalFunction[Any]:
+        """Return the function whose hooks a call runs. The try phase has those of the action."""
+        function = self.get(kind)
+        return self.by_kind[CallKind.EXECUTE] if kind is CallKind.TRY else function
+
+    def decorator_name(self, kind: CallKind) -> str:
+        """Return the decorator that declares a function, for error messages."""
+        return f"@{self.by_kind[CallKind.EXECUTE].function.__name__}.{'try_' if kind is CallKind.TRY else kind}"
+
+    async def load(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> None:
+        """Run the prefetch hook for the commands' steps."""
+        if self.prefetch is not None and commands:
+            await self.prefetch.load(unit, [command.step_key for command in commands])

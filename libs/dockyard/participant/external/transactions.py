@@ -1,0 +1,282 @@
+"""The database transactions before (begin) and after (finish) a batch of calls to an outside system."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import (
+    BarrierVerdict,
+    EmptyCompensationVerdict,
+    FirstAttemptVerdict,
+    InProgressVerdict,
+    Operation,
+)
+from dockyard.participant.external import call_table
+from dockyard.participant.external.call_table import StepRecords, UnfinishedCall
+from dockyard.participant.external.functions import DeclaredFunctions, decode_argument
+from dockyard.participant.external.plan import CallKind, NoCall, RepeatCall, StartCall, WaitFor, decide
+from dockyard.participant.handler_calls import call_handlers
+from dockyard.participant.holds import add_holds, delete_holds
+from dockyard.participant.pending_outcomes import OutcomeListeners
+from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, from_outcome, known_result, to_outcome
+from dockyard.telemetry.tracing import use_context
+
+ALREADY_COMPENSATED = StoredResult(code="already-compensated", message="the action was cancelled before it finished")
+HOLD_NOT_FOUND = StoredResult(
+    code="hold-not-found", message="the transaction has no held or prepared action to confirm"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """The state of a command that can continue only after `blocker`, a command of the same step, has finished."""
+
+    blocker: ActionCommand
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class CompletedCall:
+    """A call that has returned, with the result to store for its command."""
+
+    call: UnfinishedCall
+    result: StoredResult
+
+
+# What a command needs after `begin`: nothing more, a call, or another command's result.
+Progress = Outcome | UnfinishedCall | Waiting
+
+
+class CallRecorder:
+    """The writer of one external action's intents and results, which also runs its `before` and `after` hooks."""
+
+    def __init__(self, functions: DeclaredFunctions) -> None:
+        self._functions = functions
+        self._codec = functions.action.result_codec
+
+    async def begin(
+        self, unit: UnitOfWork, commands: Sequence[ActionCommand], *, wait_for_locks: bool, will_call: bool
+    ) -> list[Progress]:
+        """Pass commands through the barrier, and record the calls that they need.
+
+        Args:
+            unit: The transaction, which must commit before any call is made.
+            commands: At most one for each step.
+            wait_for_locks: If false, a hook that needs a locked row fails at once.
+            will_call: True if the caller makes the returned calls itself, so that later attempts are retries.
+        """
+        barrier = unit.context.safeguards.barrier(unit.connection)
+        claimed = await barrier.claim([command.claim_request for command in commands])
+        verdicts = dict(zip(commands, claimed, strict=True))
+        steps = await _lock_open_steps(unit, verdicts)
+        progress = {
+            command: await self._plan(unit, command, verdict, steps[command.step_key])
+            for command, verdict in verdicts.items()
+        }
+        new_calls = [
+            call
+            for command, call in progress.items()
+            if isinstance(call, UnfinishedCall) and command.operation not in steps[command.step_key].state.started
+        ]
+        errors = await self._run_before_hooks(unit, new_calls, wait_for_locks=wait_for_locks)
+        progress |= {command: to_outcome(error, self._codec) for command, error in errors.items()}
+        changed = {
+            command: item
+            for command, item in progress.items()
+            if _is_open(verdicts[command]) and steps[command.step_key].results.get(command.operation) is None
+        }
+        await self._save_progress(unit, changed, steps, will_call=will_call)
+        return [progress[command] for command in commands]
+
+    async def finish(
+        self, unit: UnitOfWork, completed: Sequence[CompletedCall], *, wait_for_locks: bool
+    ) -> list[Outcome]:
+        """Store the results of calls. A command that another process has finished meanwhile keeps its result."""
+        commands = [item.call.command for item in completed]
+        await call_table.lock_steps(unit.connection, commands)
+        unfinished = await call_table.find_unfinished(unit.connection, commands)
+        late = [command for command in commands if command.key not in unfinished]
+        steps = await call_table.load_steps(unit.connection, late)
+        outcomes: dict[ActionCommand, Outcome] = {
+            command: steps[command.step_key].results.get(command.operation) or NO_EFFECT for command in late
+        }
+        new = [item for item in completed if item.call.command.key in unfinished]
+        errors = await self._run_after_hooks(unit, new, wait_for_locks=wait_for_locks)
+        recorded = [item for item in new if item.call.command not in errors]
+        results = {item.call.command: item.result for item in recorded}
+        await self._end_calls(unit, results)
+        tried = [item for item in recorded if item.call.kind is CallKind.TRY and not item.result.code]
+        await add_holds(
+            unit.context, unit.connection, [(item.call.command, item.result.payload or b"") for item in tried]
+        )
+        outcomes |= {**results, **errors}
+        return [outcomes[command] for command in commands]
+
+    async def vote(self, command: ActionCommand, unit: UnitOfWork, wait_for_locks: bool) -> tuple[Outcome, bool]:
+        """Record the confirm of a held action in the transaction that two-phase commit will prepare.
+
+        Once that transaction commits, recovery completes the confirm even if the coordinator never sends it.
+        """
+        await call_table.lock_steps(unit.connection, [command])
+        records = (await call_table.load_steps(unit.connection, [command]))[command.step_key]
+        state, result = records.state, records.results.get(Operation.DO)
+        if result is None or state.is_undo_requested:
+            return ALREADY_COMPENSATED, False
+        if not state.is_held or state.started:
+            return result, False
+        confirm = replace(command, operation=Operation.CONFIRM, request=None)
+        call = UnfinishedCall(confirm, CallKind.CONFIRM, result.payload or b"")
+        for error in (await self._run_before_hooks(unit, [call], wait_for_locks=wait_for_locks)).values():
+            raise error
+        await call_table.save_calls(unit.connection, [call])
+        return result, True
+
+    async def _plan(
+        self, unit: UnitOfWork, command: ActionCommand, verdict: BarrierVerdict, records: StepRecords
+    ) -> Progress:
+        # The records are newer than the verdict, which was made before the step was locked.
+        if (known := known_result(verdict) or records.results.get(command.operation)) is not None:
+            return known
+        if command.operation is Operation.UNDO and Operation.DO not in records.results and not records.calls:
+            return await self._plan_after_purge(unit, command)
+        can_cancel_in_doubt = CallKind.CANCEL_IN_DOUBT in self._functions.by_kind
+        action_result = records.results.get(Operation.DO)
+        match decide(command.operation, command.mode, records.state, can_cancel_in_doubt=can_cancel_in_doubt):
+            case RepeatCall():
+                call = records.calls[command.operation]
+                call.command.trace_context = command.trace_context
+                return call
+            case StartCall(kind=CallKind.EXECUTE | CallKind.TRY as kind):
+                return UnfinishedCall(command, kind, command.action.request_codec.encode(command.request))
+            case StartCall(kind=CallKind.CANCEL_IN_DOUBT as kind):
+                return UnfinishedCall(command, kind, records.calls[Operation.DO].argument)
+            case StartCall(kind=kind):
+                assert action_result is not None, "only an action that has succeeded is confirmed or compensated"
+                return UnfinishedCall(command, kind, action_result.payload or b"")
+            case WaitFor(operation=operation):
+                blocker = records.calls[operation].command
+                blocker.trace_context = command.trace_context
+                return Waiting(blocker)
+            case NoCall.HOLD_NOT_FOUND:
+                return HOLD_NOT_FOUND
+            case NoCall.ALREADY_FINAL:
+                return action_result or NO_EFFECT
+            case NoCall.NO_EFFECT:
+                return NO_EFFECT
+
+    async def _plan_after_purge(self, unit: UnitOfWork, command: ActionCommand) -> Progress:
+        (found,) = await unit.run_each([command], partial(self._functions.find_purged_result, unit))
+        if isinstance(found, Exception):
+            return found
+        return NO_EFFECT if found is None else UnfinishedCall(command, CallKind.COMPENSATE, self._codec.encode(found))
+
+    async def _save_progress(
+        self,
+        unit: UnitOfWork,
+        progress: dict[ActionCommand, Progress],
+        steps: dict[tuple[str, str], StepRecords],
+        *,
+        will_call: bool,
+    ) -> None:
+        """Write what `begin` has decided for commands that had no result."""
+        calls: list[UnfinishedCall] = []
+        ended: dict[ActionCommand, StoredResult] = {}
+        immediate: dict[ActionCommand, StoredResult] = {}
+        failed: list[ActionCommand] = []
+        for command, item in progress.items():
+            stored_calls = steps[command.step_key].calls
+            is_stored = command.operation in stored_calls
+            if isinstance(item, UnfinishedCall):
+                calls.append(replace(item, attempted=item.attempted or will_call))
+                if item.kind is CallKind.CANCEL_IN_DOUBT and Operation.DO in stored_calls:
+                    ended[stored_calls[Operation.DO].command] = ALREADY_COMPENSATED
+            elif isinstance(item, Waiting):
+                calls.append(UnfinishedCall(command))
+            elif isinstance(item, StoredResult):
+                (ended if is_stored else immediate)[command] = item
+            elif not is_stored:
+                failed.append(command)
+        barrier = unit.context.safeguards.barrier(unit.connection)
+        await barrier.store_results([(command.key, result.encode()) for command, result in immediate.items()])
+        await barrier.release([command.key for command in failed])
+        await self._end_calls(unit, ended)
+        await call_table.save_calls(unit.connection, calls)
+        released = [call.command for call in calls if call.kind in {CallKind.CONFIRM, CallKind.CANCEL}]
+        await delete_holds(unit.connection, released)
+
+    async def _end_calls(self, unit: UnitOfWork, results: dict[ActionCommand, StoredResult]) -> None:
+        """Replace unfinished calls with their results, and publish the events that have waited for them."""
+        if not results:
+            return
+        await call_table.delete_calls(unit.connection, list(results))
+        barrier = unit.context.safeguards.barrier(unit.connection)
+        await barrier.store_results([(command.key, result.encode()) for command, result in results.items()])
+        outcomes = [(command.key, from_outcome(result, self._codec)) for command, result in results.items()]
+        await unit.context.get(OutcomeListeners).notify(unit, outcomes)
+
+    async def _run_before_hooks(
+        self, unit: UnitOfWork, calls: Sequence[UnfinishedCall], *, wait_for_locks: bool
+    ) -> dict[ActionCommand, Exception]:
+        """Run the `before` hooks of new calls, and return the errors by command."""
+
+        async def run_hook(call: UnfinishedCall) -> None:
+            assert call.kind is not None, "a waiting command has no call"
+            hook = self._functions.hooks(call.kind).before_hook
+            if hook is not None:
+                with use_context(call.command.trace_context):
+                    await hook(call.command.transaction(unit), decode_argument(call.command, call.kind, call.argument))
+
+        async def prefetch(group: Sequence[UnfinishedCall]) -> None:
+            # The step of a new action has no rows yet.
+            await self._functions.load(
+                unit, [call.command for call in group if call.command.operation is not Operation.DO]
+            )
+
+        values = await call_handlers(unit, calls, run_hook, prefetch, wait_for_locks=wait_for_locks)
+        return {call.command: error for call, error in zip(calls, values, strict=True) if error is not None}
+
+    async def _run_after_hooks(
+        self, unit: UnitOfWork, completed: Sequence[CompletedCall], *, wait_for_locks: bool
+    ) -> dict[ActionCommand, Exception]:
+        """Run the `after` hooks of completed calls, and return the errors by command."""
+
+        async def run_hook(item: CompletedCall) -> None:
+            command, kind = item.call.command, item.call.kind
+            assert kind is not None, "a waiting command has no call"
+            hook = self._functions.hooks(kind).after_hook
+            if hook is not None:
+                is_action = command.operation is Operation.DO
+                argument = (
+                    from_outcome(item.result, self._codec)
+                    if is_action
+                    else decode_argument(command, kind, item.call.argument)
+                )
+                with use_context(command.trace_context):
+                    await hook(command.transaction(unit), argument)
+
+        async def prefetch(group: Sequence[CompletedCall]) -> None:
+            await self._functions.load(unit, [item.call.command for item in group])
+
+        values = await call_handlers(unit, completed, run_hook, prefetch, wait_for_locks=wait_for_locks)
+        return {item.call.command: error for item, error in zip(completed, values, strict=True) if error is not None}
+
+
+def _is_open(verdict: BarrierVerdict) -> bool:
+    """Return whether the barrier has left a command's idempotency record without a result."""
+    return isinstance(verdict, FirstAttemptVerdict | InProgressVerdict | EmptyCompensationVerdict)
+
+
+async def _lock_open_steps(
+    unit: UnitOfWork, verdicts: dict[ActionCommand, BarrierVerdict]
+) -> dict[tuple[str, str], StepRecords]:
+    """Lock and load the steps whose records decide what a command does. The others get empty records."""
+    open_commands = [
+        command
+        for command, verdict in verdicts.items()
+        if known_result(verdict) is None
+        and not (command.operation is Operation.DO and isinstance(verdict, FirstAttemptVerdict))
+    ]
+    await call_table.lock_steps(unit.connection, open_commands)
+    empty = {command.step_key: StepRecords() for command in verdicts}
+    return empty | await call_table.load_steps(unit.connection, open_commands)
