@@ -2,7 +2,7 @@
 
 from dockyard import Transaction
 from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
-from dockyard.grpc.protobuf_mapping import to_timestamp
+from dockyard.grpc import to_timestamp
 from shop.actions import CHARGE
 from shop.checkout_events import publish_compensation, publish_rejection, time_left
 from shop.events.v1 import events_pb2 as events

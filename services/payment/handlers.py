@@ -1,300 +1,212 @@
-"""Batch handlers for the database transactions before (begin) and after (settle) a call to the payment provider.
+"""The writes of the payment service: its step of a checkout, and opening an account.
 
-The provider is never called inside a transaction. If a process crashes or a response is lost between the two, a retry
-or the recovery task resumes the payment. That is safe because the payment id is the idempotency key at the provider.
-
-Both transactions store final results in the idempotency records (the barrier) and publish the deferred events for them.
+Each function with an `ExternalCall` calls the payment provider, outside any transaction. Its `before` and `after` hooks
+keep the payment's status and the ledger in step with it.
 """
 
 from collections.abc import Sequence
-from typing import Any
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
 
-import msgspec
-from msgspec.structs import replace
+from opentelemetry.trace import Span, SpanKind
+from sqlalchemy import select
+from sqlalchemy.dialects.postgresql import insert
 
-from dockyard.errors import DockyardError, RejectedError
-from dockyard.participant.barrier import BarrierKey, BarrierVerdict, FirstAttemptVerdict, InProgressVerdict
-from dockyard.participant.commands import batch_key
-from dockyard.participant.stored_results import (
-    StoredResult,
-    rejection_result,
-    result_from_claim,
-    should_store,
-    to_outcome,
-)
-from dockyard.participant.unit_of_work import UnitOfWorkFactory
+from dockyard import ExternalCall, InvalidRequestError, RejectedError, Transaction
+from dockyard.grpc import to_message
+from dockyard.participant import ActionLabels, ExecutionMode, ManualActionRequiredError
+from dockyard.runtime import DecryptionError, is_encrypted
+from dockyard.telemetry import child_span, names
 from payment import domain
-from payment.commands import (
-    BeginCapture,
-    BeginCharge,
-    BeginCommand,
-    BeginRefundOrVoid,
-    OpenAccount,
-    SettleCapture,
-    SettleCharge,
-    SettleCommand,
-    SettleRefund,
-    SettleVoid,
-    settle_key,
-)
-from payment.domain import (
-    ChargeDecline,
-    LedgerEntry,
-    OutcomeWithoutProviderCall,
-    Payment,
-    PaymentStatus,
-    PaymentTransitionDecision,
-)
-from payment.ports import NewPayment, UnitOfWork
+from payment.domain import PaymentStatus, derive_payment_id
+from payment.models import Account, Payment, Posting
+from payment.service import card_decryptor, provider, service
+from shop.actions import CHARGE
+from shop.fields import CARD, ID, TEXT
 from shop.money import Money
+from shop.payment.v1.payment_pb2 import ChargeCard, Charged
+
+LABELS = ActionLabels(
+    done="card charged",
+    compensated="charge refunded",
+    held="card authorised",
+    prepared="card authorised",
+    confirmed="charge captured",
+    cancelled="authorisation voided",
+    while_held="funds held on the card",
+    while_prepared="funds held on the card",
+)
 
 
-class PaymentCommandResult(msgspec.Struct, frozen=True):
-    """Result of a payment command. The fields are empty if there was nothing to refund or capture."""
-
-    payment_id: str = ""
-    amount: Money | None = None
-
-
-class NeedsProviderCallOutcome(msgspec.Struct, frozen=True):
-    """Outcome of a payment command that has no result yet because the payment provider must be called."""
-
-    payment: Payment
+@service.external_action(CHARGE, labels=LABELS)
+async def charge(call: ExternalCall, request: ChargeCard) -> Charged:
+    with _provider_span("charge", call):
+        return await _request_charge(call, request, capture=True)
 
 
-BeginOutcome = PaymentCommandResult | NeedsProviderCallOutcome | DockyardError
+@charge.try_
+async def authorise(call: ExternalCall, request: ChargeCard) -> Charged:
+    with _provider_span("authorise", call):
+        return await _request_charge(call, request, capture=False)
 
 
-class _BeginCommandPlan(msgspec.Struct, frozen=True):
-    """The plan for a payment command before any call to the provider: its outcome and the rows to write.
-
-    `payment` is updated, `new_payment` is inserted, and `account` is created or renamed.
-    """
-
-    outcome: StoredResult[PaymentCommandResult] | NeedsProviderCallOutcome | DockyardError
-    payment: Payment | None = None
-    new_payment: NewPayment | None = None
-    account: OpenAccount | None = None
-    publish_result: bool = False
+@charge.confirm
+async def capture(call: ExternalCall, charged: Charged) -> None:
+    with _provider_span("capture", call):
+        await provider().capture(charged)
 
 
-_decode_result = msgspec.json.Decoder(StoredResult[PaymentCommandResult]).decode
-EMPTY_RESULT = StoredResult(PaymentCommandResult())
-NOT_A_CHARGE = StoredResult[Any](code="not-a-charge", message="this transaction and step have no charge to refund")
-ALREADY_COMPENSATED = StoredResult[Any](code="already-compensated", message="the charge was already compensated")
-# Results for the decision outcomes other than DONE.
-RESULT_BY_OUTCOME = {
-    OutcomeWithoutProviderCall.NO_OP: EMPTY_RESULT,
-    OutcomeWithoutProviderCall.ALREADY_COMPENSATED: ALREADY_COMPENSATED,
-}
+@charge.cancel
+async def void(call: ExternalCall, charged: Charged) -> None:
+    with _provider_span("void", call):
+        await provider().void(charged)
 
 
-class PaymentCommandHandlers:
-    """Handlers that record a batch of payment commands, or the provider's results, in one database transaction."""
-
-    def __init__(self, units: UnitOfWorkFactory[Any]) -> None:
-        self._units = units
-
-    async def begin(self, commands: Sequence[BeginCommand]) -> Sequence[BeginOutcome]:
-        """Record a batch of payment commands in one transaction before the provider call, waiting for row locks."""
-        async with self._units.open() as unit:
-            return await begin(unit, commands)
-
-    async def begin_no_wait(self, commands: Sequence[BeginCommand]) -> Sequence[BeginOutcome]:
-        """Record a batch of payment commands before the provider is called, without waiting for row locks.
-
-        Raises:
-            LockTimeoutError: If a row is locked.
-        """
-        async with self._units.open_no_wait() as unit:
-            return await begin(unit, commands)
-
-    async def settle(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentCommandResult | DockyardError]:
-        """Record the provider's results for a batch of payments in one transaction, waiting for row locks."""
-        async with self._units.open() as unit:
-            return await settle(unit, commands)
-
-    async def settle_no_wait(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentCommandResult | DockyardError]:
-        """Record the provider's results for a batch of payments, without waiting for row locks.
-
-        Raises:
-            LockTimeoutError: If a row is locked.
-        """
-        async with self._units.open_no_wait() as unit:
-            return await settle(unit, commands)
+@charge.cancel_in_doubt
+async def void_in_doubt(call: ExternalCall, request: ChargeCard) -> None:
+    with _provider_span("void", call):
+        await provider().void(_describe_charge(call, request))
 
 
-async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[BeginOutcome]:
-    """Deduplicate a batch of payment commands, and record their payments as pending before the provider is called.
+@charge.compensate
+async def refund(call: ExternalCall, charged: Charged) -> None:
+    with _provider_span("refund", call):
+        await provider().refund(charged)
 
-    A command that needs no provider call, such as opening an account, is completed and its result is stored.
 
-    Returns:
-        For each command: its result, an error, or `NeedsProviderCallOutcome`.
-    """
-    claims = await unit.barrier.claim([command.claim_request for command in commands])
-    claimed = [
-        (command, claim, result_from_claim(claim, _decode_result, EMPTY_RESULT))
-        for command, claim in zip(commands, claims, strict=True)
-    ]
-    keys = [batch_key(command) for command, claim, stored in claimed if stored is None and _has_payment(command, claim)]
-    payments = await unit.payments.lock(keys)
-    plans = [
-        _BeginCommandPlan(stored)
-        if stored is not None
-        else _plan_command(command, claim, payments.get(batch_key(command)))
-        for command, claim, stored in claimed
-    ]
-    await unit.payments.add([plan.new_payment for plan in plans if plan.new_payment])
-    await unit.payments.save([plan.payment for plan in plans if plan.payment])
-    # If a batch renames an account twice, the last name wins, as it would without batching.
-    await unit.payments.upsert_accounts({plan.account.account_id: plan.account.name for plan in plans if plan.account})
-    await _record_results(
-        unit,
-        [
-            (command.claim_request.key, plan.outcome, plan.publish_result)
-            for (command, claim, _), plan in zip(claimed, plans, strict=True)
-            if isinstance(plan.outcome, StoredResult) and should_store(claim, plan.outcome)
-        ],
+async def _request_charge(call: ExternalCall, request: ChargeCard, *, capture: bool) -> Charged:
+    charged, token = _describe_charge(call, request), _decrypt_card(call, request.card)
+    charged.provider_reference = await provider().charge(charged, token, capture=capture, is_retry=call.is_retry)
+    return charged
+
+
+def _describe_charge(call: ExternalCall, request: ChargeCard) -> Charged:
+    payment_id = derive_payment_id(call.transaction_id, call.step)
+    return Charged(payment_id=payment_id, amount=request.amount, account_id=request.account_id)
+
+
+def _decrypt_card(call: ExternalCall, card: str) -> str:
+    """Return the plain card token. This is the only place where one is decrypted."""
+    try:
+        return card_decryptor().decrypt(card, call.transaction_id) if is_encrypted(card) else card
+    except DecryptionError as error:
+        # An earlier attempt may have had a key that has since been removed.
+        error_class = ManualActionRequiredError if call.is_retry else RejectedError
+        raise error_class(f"cannot decrypt the card token: {error}", code="card-decryption-failed") from error
+
+
+def _provider_span(operation: str, call: ExternalCall) -> AbstractContextManager[Span]:
+    """Open one tracing span for a call to the payment provider, including its retries."""
+    return child_span(f"psp {operation}", kind=SpanKind.CLIENT, attributes={names.TRANSACTION_ID: call.transaction_id})
+
+
+@charge.before
+async def add_payment(tx: Transaction, request: ChargeCard) -> None:
+    amount = Money(request.amount.minor_units, request.amount.currency)
+    if amount.minor_units <= 0:
+        raise InvalidRequestError(f"amount must be positive, not {amount.minor_units}")
+    CARD.check("card", request.card)
+    payment = Payment(
+        payment_id=derive_payment_id(tx.id, tx.step),
+        transaction_id=tx.id,
+        step=tx.step,
+        account_id=ID.check("account_id", request.account_id),
+        amount_minor=amount.minor_units,
+        currency=amount.currency,
+        status=PaymentStatus.CHARGING if tx.mode is ExecutionMode.IMMEDIATE else PaymentStatus.AUTHORISING,
+        created_at=tx.now,
     )
-    return [
-        plan.outcome if isinstance(plan.outcome, NeedsProviderCallOutcome) else to_outcome(plan.outcome)
-        for plan in plans
-    ]
+    tx.session.add(payment)
 
 
-def _has_payment(command: BeginCommand, claim: BarrierVerdict) -> bool:
-    """Return True if a payment row may already exist for the command. A first charge attempt has none."""
-    match command:
-        case BeginCharge():
-            return isinstance(claim, InProgressVerdict)
-        case BeginCapture() | BeginRefundOrVoid():
-            return isinstance(claim, FirstAttemptVerdict | InProgressVerdict)
-        case OpenAccount():
-            return False
+@charge.after
+async def record_verdict(tx: Transaction, outcome: Charged | RejectedError) -> None:
+    if isinstance(outcome, RejectedError):
+        is_voided = outcome.code == domain.AUTHORISATION_VOIDED
+        payment = await _set_status(tx, PaymentStatus.VOIDED if is_voided else PaymentStatus.DECLINED)
+        payment.decline_code = outcome.code
+    else:
+        is_final = tx.mode is ExecutionMode.IMMEDIATE
+        payment = await _set_status(tx, PaymentStatus.CHARGED if is_final else PaymentStatus.AUTHORISED)
+        payment.provider_reference = outcome.provider_reference
 
 
-def _plan_command(command: BeginCommand, claim: BarrierVerdict, existing: Payment | None) -> _BeginCommandPlan:
-    match command:
-        case OpenAccount():
-            return _BeginCommandPlan(StoredResult(PaymentCommandResult()), account=command)
-        case BeginCharge(payment=payment) if existing is None:
-            lease_ms = command.lease_ms if payment.status is PaymentStatus.AUTHORISING else None
-            return _BeginCommandPlan(NeedsProviderCallOutcome(payment), new_payment=NewPayment(payment, lease_ms))
-        case BeginCharge(payment=payment):
-            assert existing is not None
-            return _plan_from_decision(existing, domain.retry_charge(existing), publish_result=payment.publish_result)
-        case BeginCapture():
-            try:
-                decision = domain.confirm(existing)
-            except RejectedError as error:
-                return _BeginCommandPlan(rejection_result(error))
-            return _plan_from_decision(existing, decision)
-        case BeginRefundOrVoid() if existing is None:
-            # The action left no payment, or its record may have been purged. Either way there is nothing to refund.
-            return _BeginCommandPlan(NOT_A_CHARGE if isinstance(claim, FirstAttemptVerdict) else EMPTY_RESULT)
-        case BeginRefundOrVoid(publish_result=publish_result):
-            assert existing is not None
-            return _plan_from_decision(existing, domain.reverse(existing), publish_result=publish_result)
+@capture.before
+async def start_capture(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.CAPTURING)
 
 
-def _plan_from_decision(
-    existing: Payment | None, decision: PaymentTransitionDecision, *, publish_result: bool = False
-) -> _BeginCommandPlan:
-    """Convert the decision on a payment command to a plan with either a final result or a required provider call.
+@capture.after
+async def record_capture(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.CHARGED)
 
-    `publish_result` marks a pending payment so that its outcome is published as an event.
-    """
-    if decision.outcome is not None:
-        return _BeginCommandPlan(
-            RESULT_BY_OUTCOME.get(decision.outcome) or _success_result(decision.payment),
-            publish_result=decision.payment.publish_result,
+
+@void.before
+@void_in_doubt.before
+async def start_void(tx: Transaction, _: object) -> None:
+    await _set_status(tx, PaymentStatus.VOIDING)
+
+
+@void.after
+@void_in_doubt.after
+async def record_void(tx: Transaction, _: object) -> None:
+    await _set_status(tx, PaymentStatus.VOIDED)
+
+
+@refund.before
+async def start_refund(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.REFUNDING)
+
+
+@refund.after
+async def record_refund(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.REFUNDED)
+
+
+async def _set_status(tx: Transaction, status: PaymentStatus) -> Payment:
+    """Change the status of the step's payment, and post a ledger entry if money has moved."""
+    payment = await tx.session.get_one(Payment, derive_payment_id(tx.id, tx.step))
+    entry = domain.transition(PaymentStatus(payment.status), status, payment.account_id)
+    payment.status = status
+    if entry is not None:
+        tx.session.add_all(
+            Posting(
+                entry_id=f"{payment.payment_id}/{entry.memo}",
+                account=account,
+                amount_minor=sign * payment.amount_minor,
+                currency=payment.currency,
+                memo=entry.memo,
+                payment_id=payment.payment_id,
+            )
+            for account, sign in ((entry.debit, 1), (entry.credit, -1))
         )
-    updated = replace(decision.payment, publish_result=decision.payment.publish_result or publish_result)
-    return _BeginCommandPlan(NeedsProviderCallOutcome(updated), updated if updated != existing else None)
+    return payment
 
 
-async def settle(unit: UnitOfWork, commands: Sequence[SettleCommand]) -> list[PaymentCommandResult | DockyardError]:
-    """Apply the provider's results to the payments, post the ledger entries, and store each command's result."""
-    payments = await unit.payments.lock({settle_key(command) for command in commands})
-    originals = [payments[settle_key(command)] for command in commands]
-    changes = [_apply_settlement(command, payment) for command, payment in zip(commands, originals, strict=True)]
-    # A payment that is already settled is unchanged and is not written again.
-    await unit.payments.save(
-        [updated for original, (updated, _) in zip(originals, changes, strict=True) if updated != original]
+@charge.prefetch
+async def load_payments(tx: Transaction, steps: Sequence[tuple[str, str]]) -> Sequence[Payment]:
+    payment_ids = [derive_payment_id(transaction_id, step) for transaction_id, step in steps]
+    return (await tx.session.scalars(select(Payment).where(Payment.payment_id.in_(payment_ids)))).all()
+
+
+@charge.find
+async def find_charge(tx: Transaction) -> Charged | None:
+    """Find the charge of an order that is cancelled after the framework has purged the charge's result."""
+    payment = await tx.session.get(Payment, derive_payment_id(tx.id, tx.step))
+    return to_message(Charged, payment) if payment is not None and payment.status == PaymentStatus.CHARGED else None
+
+
+@dataclass(frozen=True)
+class OpenAccount:
+    account_id: str
+    name: str
+
+
+@service.command()
+async def open_account(tx: Transaction, request: OpenAccount) -> None:
+    """Create or rename a customer's account."""
+    await tx.session.execute(
+        insert(Account)
+        .values(account_id=ID.check("account_id", request.account_id), name=TEXT.check("name", request.name))
+        .on_conflict_do_update(index_elements=[Account.account_id], set_={"name": request.name})
     )
-    await unit.payments.post_entries([entry for _, entry in changes if entry])
-    results = [_settlement_result(command, updated) for command, (updated, _) in zip(commands, changes, strict=True)]
-    await _record_results(
-        unit,
-        [
-            (command.key, result, updated.publish_result)
-            for command, result, (updated, _) in zip(commands, results, changes, strict=True)
-        ],
-    )
-    return [to_outcome(result) for result in results]
-
-
-def _apply_settlement(command: SettleCommand, payment: Payment) -> tuple[Payment, LedgerEntry | None]:
-    """Apply the provider's result to a payment, and return the updated payment and any ledger entry."""
-    match command:
-        case SettleCharge(verdict=verdict):
-            return domain.apply_verdict(payment, verdict)
-        case SettleCapture():
-            return domain.apply_capture(payment)
-        case SettleVoid():
-            return domain.apply_void(payment), None
-        case SettleRefund():
-            return domain.apply_refund(payment)
-
-
-def _settlement_result(command: SettleCommand, payment: Payment) -> StoredResult[PaymentCommandResult]:
-    if not isinstance(command, SettleCharge):
-        return _success_result(payment)
-    if payment.decline_code:
-        message = command.verdict.message if isinstance(command.verdict, ChargeDecline) else ""
-        return StoredResult(code=payment.decline_code, message=message or "the card was declined")
-    return ALREADY_COMPENSATED if domain.was_never_authorised(payment) else _success_result(payment)
-
-
-async def _record_results(
-    unit: UnitOfWork, results: Sequence[tuple[BarrierKey, StoredResult[PaymentCommandResult], bool]]
-) -> None:
-    """Store the results of payment commands for replay to duplicates, and publish the flagged ones as events."""
-    await unit.barrier.store_results([(key, msgspec.json.encode(result)) for key, result, _ in results])
-    await unit.publisher.publish_deferred(
-        [(key, _to_event_outcome(result)) for key, result, publish_result in results if publish_result]
-    )
-
-
-def _to_event_outcome(result: StoredResult[PaymentCommandResult]) -> str | RejectedError:
-    """Return what a payment's result event reports: the payment id on success, or the rejection on failure."""
-    return result.done.payment_id if result.done else RejectedError(result.message, code=result.code)
-
-
-def _success_result(payment: Payment) -> StoredResult[PaymentCommandResult]:
-    return StoredResult(PaymentCommandResult(payment.payment_id, payment.amount))
-
-
-async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentCommandResult | DockyardError, bool]:
-    """Mark an authorised payment as capturing, in the database transaction that two-phase commit will prepare.
-
-    Returns:
-        The command's outcome, and True if the payment changed, so that there is something to prepare.
-    """
-    payment = (await unit.payments.lock([batch_key(command)])).get(batch_key(command))
-    assert payment is not None, f"{command.claim_request.key} has a result but no payment"
-    decision = domain.prepare(payment)
-    is_new = decision.payment != payment
-    await unit.payments.save([decision.payment] if is_new else [])
-    return to_outcome(
-        ALREADY_COMPENSATED
-        if decision.outcome is OutcomeWithoutProviderCall.ALREADY_COMPENSATED
-        else _success_result(payment)
-    ), is_new
-
-
-def build_prepared_result(command: BeginCommand) -> PaymentCommandResult:
-    """Build the result for a retried card charge that an earlier attempt already prepared for two-phase commit."""
-    assert isinstance(command, BeginCharge), "only charges are prepared"
-    return PaymentCommandResult(command.payment.payment_id, command.payment.amount)

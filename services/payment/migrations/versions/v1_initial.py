@@ -13,37 +13,25 @@ PAYMENT_DDL = (
         opened_at timestamptz NOT NULL DEFAULT now()
     )
     """,
-    # `refund_requested`: a refund was requested while the charge was in flight.
-    # `publish_result`: the outcome is published as an event.
     """
     CREATE TABLE payments (
         payment_id text COLLATE "C" PRIMARY KEY,
         transaction_id text COLLATE "C" NOT NULL,
         step text COLLATE "C" NOT NULL,
-        account_id text COLLATE "C" NOT NULL REFERENCES accounts,
+        account_id text COLLATE "C" NOT NULL,
         amount_minor bigint NOT NULL CHECK (amount_minor > 0),
         currency text COLLATE "C" NOT NULL,
-        card_token text COLLATE "C" NOT NULL,
         status text COLLATE "C" NOT NULL CHECK (status IN (
             'charging', 'authorising', 'authorised', 'capturing', 'charged', 'declined',
             'voiding', 'voided', 'refunding', 'refunded')),
         created_at timestamptz NOT NULL,
         decline_code text COLLATE "C" NOT NULL DEFAULT '',
         provider_reference text COLLATE "C" NOT NULL DEFAULT '',
-        refund_requested boolean NOT NULL DEFAULT false,
-        lease_until timestamptz,
-        publish_result boolean NOT NULL DEFAULT false,
-        UNIQUE (transaction_id, step),
-        CONSTRAINT payments_authorised_until
-            CHECK ((status IN ('authorising', 'authorised')) = (lease_until IS NOT NULL))
+        UNIQUE (transaction_id, step)
     ) WITH (fillfactor = 70)
     """,
-    """
-    CREATE INDEX payments_unfinished ON payments (created_at)
-     WHERE status IN ('charging', 'authorising', 'capturing', 'voiding', 'refunding')
-    """,
-    "CREATE INDEX payments_authorised ON payments (lease_until) WHERE status = 'authorised'",
-    # The double-entry ledger. One statement writes both postings of an entry, and the audit checks that every entry
+    "CREATE INDEX payments_by_account ON payments (account_id)",
+    # The double-entry ledger. One transaction writes both postings of an entry, and the audit checks that every entry
     # sums to zero; a deferred constraint trigger for that doubled the cost of an entry (25 µs more). Balances are
     # computed as sums, so there is no hot row.
     """

@@ -459,11 +459,18 @@ Global___ChargeCard: _TypeAlias = ChargeCard  # noqa: Y015
 
 @_typing.final
 class Charged(_message.Message):
+    """The result of the action "charge", with everything that a capture, void or refund needs."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     PAYMENT_ID_FIELD_NUMBER: _builtins.int
     AMOUNT_FIELD_NUMBER: _builtins.int
+    ACCOUNT_ID_FIELD_NUMBER: _builtins.int
+    PROVIDER_REFERENCE_FIELD_NUMBER: _builtins.int
     payment_id: _builtins.str
+    account_id: _builtins.str
+    provider_reference: _builtins.str
+    """The payment provider's id of the charge."""
     @_builtins.property
     def amount(self) -> _kernel_pb2.Money: ...
     def __init__(
@@ -471,10 +478,12 @@ class Charged(_message.Message):
         *,
         payment_id: _builtins.str = ...,
         amount: _kernel_pb2.Money | None = ...,
+        account_id: _builtins.str = ...,
+        provider_reference: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["amount", b"amount"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["amount", b"amount", "payment_id", b"payment_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "amount", b"amount", "payment_id", b"payment_id", "provider_reference", b"provider_reference"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

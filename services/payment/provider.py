@@ -1,4 +1,4 @@
-"""The HTTP adapter for the payment provider."""
+"""The HTTP client of the payment provider, and the table that decides what each of its responses means."""
 
 from collections.abc import Mapping
 from enum import Enum, auto
@@ -8,20 +8,23 @@ from urllib.parse import quote
 import httpx
 import msgspec
 
-from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from dockyard.resilience.call_policy import CallPolicy
-from dockyard.resilience.circuit_breaker import BreakerConfig
-from dockyard.resilience.failure_classification import retry_after_seconds
-from dockyard.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientHttpClient
-from dockyard.runtime.envelope_encryption import DecryptionError, EnvelopeDecryptor, is_encrypted
-from payment.domain import AlreadyVoidedVerdict, ChargeApproval, ChargeDecline, Payment, ProviderVerdict
-from payment.ports import ManualActionRequiredError
+from dockyard import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.participant import ManualActionRequiredError
+from dockyard.resilience import (
+    BREAKER_KEY,
+    EARLIER_ATTEMPT_IN_DOUBT,
+    BreakerConfig,
+    CallPolicy,
+    ResilientHttpClient,
+    retry_after_seconds,
+)
+from payment.domain import AUTHORISATION_VOIDED
+from shop.payment.v1.payment_pb2 import Charged
 
 SUCCESS_STATUSES = frozenset({200, 201})
 # The code of the response to an authorisation whose void arrived first.
 CHARGE_VOIDED = "charge-voided"
 CARD_DECLINED, UNKNOWN_CARD, REQUEST_REJECTED = "card-declined", "unknown-card", "provider-rejected"
-CARD_DECRYPTION_FAILED = "card-decryption-failed"
 PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response-lost"
 
 
@@ -96,20 +99,21 @@ class _ProviderReply(msgspec.Struct):
     body: _ProviderResponseBody
 
 
-class HttpPaymentProvider:
+class PaymentProvider:
     """HTTP client that charges, authorises, captures, voids and refunds card payments at the payment provider.
 
-    Idempotency keys are derived from the payment id, so a retry never charges twice.
+    Idempotency keys are derived from the payment id, so every method can be repeated. A method retries transient
+    failures until the current request's deadline. It then raises `UnavailableError` if no attempt had an effect, and
+    `InDoubtError` if one may have. A rejection raises `RejectedError`, or `ManualActionRequiredError` after an attempt
+    in doubt.
 
     Args:
         url: The provider's base URL.
-        card_keys: The private keys that decrypt card tokens, separated by commas.
         timeout_seconds: The timeout of one attempt.
         policy: The circuit breaker, bulkhead and retry budget that protect calls to the provider.
     """
 
-    def __init__(self, url: str, card_keys: str, timeout_seconds: float, policy: CallPolicy) -> None:
-        self._decryptor = EnvelopeDecryptor(card_keys.split(","))
+    def __init__(self, url: str, timeout_seconds: float, policy: CallPolicy) -> None:
         # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
         self._charges_url = httpx.URL(f"{url.rstrip('/')}/v1/charges")
         self._client = ResilientHttpClient(
@@ -124,60 +128,47 @@ class HttpPaymentProvider:
             cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
         )
 
-    async def close(self) -> None:
+    async def aclose(self) -> None:
         await self._client.aclose()
 
-    async def charge(self, payment: Payment) -> ProviderVerdict:
-        reply = await self._request_charge(payment, capture=True)
-        return _parse_approval(reply) or _parse_decline(reply)
+    async def charge(self, payment: Charged, token: str, *, capture: bool = True, is_retry: bool = False) -> str:
+        """Charge a card, or only authorise the amount, and return the provider's reference.
 
-    async def authorise(self, payment: Payment) -> ProviderVerdict:
-        reply = await self._request_charge(payment, capture=False)
-        if reply.response.status_code == 409 and reply.body.code == CHARGE_VOIDED:
-            return AlreadyVoidedVerdict()
-        return _parse_approval(reply) or _parse_decline(reply)
+        Set `is_retry` if an earlier call may have charged the card. Only a decline is then a final rejection.
+        """
+        amount = payment.amount
+        body = _ChargeRequest(amount.minor_units, amount.currency, token, payment.payment_id, capture)
+        reply = await self._post(payment, self._charges_url, payment.payment_id, body)
+        if _is_approved(reply):
+            return reply.body.charge_id
+        # The detail is passed on to callers, and the provider may have echoed the token.
+        reply.body.detail = reply.body.detail.replace(token, "…")
+        if not capture and (reply.response.status_code, reply.body.code) == (409, CHARGE_VOIDED):
+            raise RejectedError("the authorisation was already voided", code=AUTHORISATION_VOIDED)
+        if _classify(reply) is ProviderFailureKind.DECLINED:
+            raise _build_decline(reply)
+        raise _build_error(reply, is_retry=is_retry)
 
-    async def capture(self, payment: Payment) -> None:
+    async def capture(self, payment: Charged) -> None:
         await self._update_charge(payment, "capture", f"{_charge_path(payment)}/captures", None)
 
-    async def void(self, payment: Payment) -> None:
+    async def void(self, payment: Charged) -> None:
         """Void an authorisation by its idempotency key, which works even before the authorisation arrives."""
         amount = payment.amount
         body = _VoidByKeyRequest(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
         await self._update_charge(payment, "void", "/v1/voids", body)
 
-    async def refund(self, payment: Payment) -> None:
-        await self._update_charge(
-            payment, "refund", f"{_charge_path(payment)}/refunds", _RefundRequest(payment.amount.minor_units)
-        )
+    async def refund(self, payment: Charged) -> None:
+        body = _RefundRequest(payment.amount.minor_units)
+        await self._update_charge(payment, "refund", f"{_charge_path(payment)}/refunds", body)
 
-    async def _request_charge(self, payment: Payment, *, capture: bool) -> _ProviderReply:
-        """Send a charge or authorisation request to the provider.
-
-        This is the only place where an encrypted card token is decrypted.
-        """
-        amount, token = payment.amount, self._decrypt_token(payment)
-        body = _ChargeRequest(amount.minor_units, amount.currency, token, payment.payment_id, capture)
-        reply = await self._post(payment, self._charges_url, payment.payment_id, body)
-        # The detail is passed on to callers, and the provider may have echoed the token.
-        reply.body.detail = reply.body.detail.replace(token, "…")
-        return reply
-
-    def _decrypt_token(self, payment: Payment) -> str:
-        if not is_encrypted(payment.card):
-            return payment.card
-        try:
-            return self._decryptor.decrypt(payment.card, payment.transaction_id)
-        except DecryptionError as error:
-            raise RejectedError(f"cannot decrypt the card token: {error}", code=CARD_DECRYPTION_FAILED) from error
-
-    async def _update_charge(self, payment: Payment, operation: str, path: str, body: msgspec.Struct | None) -> None:
+    async def _update_charge(self, payment: Charged, operation: str, path: str, body: msgspec.Struct | None) -> None:
         reply = await self._post(payment, path, f"{payment.payment_id}/{operation}", body)
-        if _parse_approval(reply) is None:
+        if not _is_approved(reply):
             raise _build_error(reply)
 
     async def _post(
-        self, payment: Payment, url: httpx.URL | str, key: str, body: msgspec.Struct | None
+        self, payment: Charged, url: httpx.URL | str, key: str, body: msgspec.Struct | None
     ) -> _ProviderReply:
         """Send a POST request to the provider, with retries, and return the last response, whatever its status.
 
@@ -210,25 +201,18 @@ def _translate_client_error(error: Exception) -> DockyardError:
     return error_class(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)
 
 
-def _charge_path(payment: Payment) -> str:
+def _charge_path(payment: Charged) -> str:
     return f"/v1/charges/{quote(payment.provider_reference, safe='')}"
 
 
-def _parse_approval(reply: _ProviderReply) -> ChargeApproval | None:
-    return (
-        ChargeApproval(reply.body.charge_id)
-        if reply.response.status_code in SUCCESS_STATUSES and reply.body.charge_id
-        else None
-    )
+def _is_approved(reply: _ProviderReply) -> bool:
+    return reply.response.status_code in SUCCESS_STATUSES and bool(reply.body.charge_id)
 
 
-def _parse_decline(reply: _ProviderReply) -> ChargeDecline:
-    """Return the card decline in the provider's reply, or raise the matching error if it is not a decline."""
-    if _classify(reply) is not ProviderFailureKind.DECLINED:
-        raise _build_error(reply)
+def _build_decline(reply: _ProviderReply) -> RejectedError:
     if reply.response.status_code == 402 or reply.body.code == UNKNOWN_CARD:
-        return ChargeDecline(reply.body.code or CARD_DECLINED, reply.body.detail)
-    return ChargeDecline(REQUEST_REJECTED, _describe(reply))
+        return RejectedError(reply.body.detail or "the card was declined", code=reply.body.code or CARD_DECLINED)
+    return RejectedError(_describe(reply), code=REQUEST_REJECTED)
 
 
 def _classify(reply: _ProviderReply) -> ProviderFailureKind:
@@ -237,7 +221,7 @@ def _classify(reply: _ProviderReply) -> ProviderFailureKind:
     return response_class or CLASS_BY_STATUS_RANGE.get(status // 100, ProviderFailureKind.IN_DOUBT)
 
 
-def _build_error(reply: _ProviderReply) -> DockyardError:
+def _build_error(reply: _ProviderReply, *, is_retry: bool = False) -> DockyardError:
     """Return the exception to raise for an unsuccessful response from the payment provider.
 
     The exception is an `InDoubtError` if the last attempt or an earlier one may have moved money.
@@ -245,7 +229,8 @@ def _build_error(reply: _ProviderReply) -> DockyardError:
     in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
     match _classify(reply):
         case ProviderFailureKind.DECLINED | ProviderFailureKind.REJECTED:
-            return (ManualActionRequiredError if in_doubt else RejectedError)(_describe(reply), code=REQUEST_REJECTED)
+            rejection_class = ManualActionRequiredError if in_doubt or is_retry else RejectedError
+            return rejection_class(_describe(reply), code=REQUEST_REJECTED)
         case ProviderFailureKind.UNAVAILABLE:
             seconds = min(retry_after_seconds(reply.response) or DEFAULT_RETRY_AFTER_SECONDS, RETRY_AFTER_SECONDS_MAX)
             error_class = InDoubtError if in_doubt else UnavailableError

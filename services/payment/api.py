@@ -1,0 +1,163 @@
+"""The REST API of the payment service."""
+
+from datetime import datetime
+from typing import Annotated
+
+from fastapi import APIRouter, Query
+from pydantic import Field
+
+from dockyard.grpc import to_message
+from dockyard.http import PAGE_SIZE_MAX, IdempotencyKey, PageToken, RequestBody, ResponseBody, StrictJsonRoute
+from dockyard.validation import TRANSACTION_ID
+from payment import handlers, queries
+from payment.domain import PaymentStatus
+from shop.fields import ID, TEXT, Currency
+from shop.payment.v1.payment_pb2 import ChargeCard
+
+router = APIRouter(prefix="/v1", tags=["payment"], route_class=StrictJsonRoute)
+
+AccountId = Annotated[
+    str,
+    ID,
+    Field(description="The customer's account. Orders use their `customer_id`.", examples=["ada"]),
+]
+PaymentId = Annotated[
+    str,
+    ID,
+    Field(
+        description="Replace the example with the `payment_id` of a payment.",
+        examples=["pay_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+TransactionId = Annotated[
+    str,
+    TRANSACTION_ID,
+    Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
+]
+
+
+class MoneyIn(RequestBody):
+    minor_units: int = Field(
+        gt=0,
+        le=10**12,
+        description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
+        examples=[4999],
+    )
+    currency: Currency
+
+
+class MoneyOut(ResponseBody):
+    minor_units: int
+    currency: str
+
+
+class AccountIn(RequestBody):
+    account_id: AccountId
+    name: Annotated[str, TEXT, Field(description="The account holder.", examples=["Ada Lovelace"])]
+
+
+class AccountOut(ResponseBody):
+    account_id: str
+    name: str
+    charged: MoneyOut
+
+
+class PaymentIn(RequestBody):
+    """Request body that charges an amount to a customer's card."""
+
+    transaction_id: TransactionId | None = Field(
+        default=None,
+        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        examples=["example-1"],
+    )
+    account_id: AccountId
+    amount: MoneyIn = Field(description="The amount to charge.")
+    card_token: Annotated[
+        str,
+        ID,
+        Field(
+            description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
+            examples=["tok_ok"],
+        ),
+    ]
+
+
+class PaymentOut(ResponseBody):
+    payment_id: str
+    transaction_id: str
+    account_id: str
+    amount: MoneyOut
+    status: PaymentStatus
+    decline_code: str
+    provider_reference: str
+    created_at: datetime
+
+
+class RefundOut(ResponseBody):
+    transaction_id: str
+    payment_id: str
+    amount: MoneyOut | None
+
+
+class LedgerPostingOut(ResponseBody):
+    posting_id: int
+    entry_id: str
+    account: str
+    amount: MoneyOut
+    memo: str
+    payment_id: str
+    posted_at: datetime
+
+
+class PostingPageOut(ResponseBody):
+    postings: list[LedgerPostingOut]
+    next_page_token: str
+
+
+@router.post("/accounts", status_code=201)
+async def open_account(body: AccountIn, key: IdempotencyKey) -> AccountOut:
+    """Create a customer account, or rename an existing one."""
+    await handlers.open_account(handlers.OpenAccount(body.account_id, body.name), key=key)
+    return await get_account(body.account_id)
+
+
+@router.get("/accounts/{account_id}")
+async def get_account(account_id: AccountId) -> AccountOut:
+    """Get a customer account with its balance: charges minus refunds."""
+    return AccountOut.model_validate(await queries.get_account(account_id))
+
+
+@router.get("/accounts/{account_id}/postings")
+async def list_postings(
+    account_id: AccountId, page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50, page_token: PageToken = ""
+) -> PostingPageOut:
+    """List the ledger postings of an account, newest first."""
+    postings, next_page_token = await queries.list_postings(account_id, page_token, page_size)
+    return PostingPageOut(postings=LedgerPostingOut.from_objects(postings), next_page_token=next_page_token)
+
+
+@router.post("/payments", status_code=201)
+async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
+    """Charge a card, at most once per transaction id, and return the payment."""
+    request = to_message(ChargeCard, body, card=body.card_token)
+    charged = await handlers.charge(request, transaction_id=body.transaction_id, key=key)
+    return await get_payment(charged.payment_id)
+
+
+@router.get("/payments/{payment_id}")
+async def get_payment(payment_id: PaymentId) -> PaymentOut:
+    """Get a card payment by its id, with its amount, its status and any decline code."""
+    return PaymentOut.model_validate(await queries.get_payment(payment_id))
+
+
+@router.post("/transactions/{transaction_id:path}/refund")
+async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> RefundOut:
+    """Refund a transaction's charge, or void its authorisation.
+
+    If the transaction has not been charged yet, a later charge for it is rejected.
+    """
+    await handlers.charge.undo(transaction_id, key=key)
+    payment = await queries.find_reversed_payment(transaction_id)
+    if payment is None:
+        return RefundOut(transaction_id=transaction_id, payment_id="", amount=None)
+    return RefundOut.model_validate(payment)

@@ -1,0 +1,72 @@
+"""The reads that the REST and gRPC APIs share."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sqlalchemy import exists, func, select
+
+from dockyard import InvalidRequestError, NotFoundError
+from dockyard.http import decode_page_token, encode_page_token
+from payment.domain import customer_account, derive_payment_id
+from payment.models import Account, Payment, Posting
+from payment.service import service
+from shop.actions import CHARGE
+from shop.money import Money
+
+# The largest bigint, which is above every `posting_id`.
+POSTING_ID_MAX = 2**63 - 1
+
+
+@dataclass(frozen=True)
+class AccountBalance:
+    """A customer's account. `charged` is its charges minus refunds, in the currency of its first charge."""
+
+    account_id: str
+    name: str
+    charged: Money
+
+
+async def get_account(account_id: str) -> AccountBalance:
+    """Return a customer's account with its balance, or raise `NotFoundError`."""
+    async with service.session() as session:
+        account = await session.get(Account, account_id)
+        if account is None and not await session.scalar(select(exists().where(Payment.account_id == account_id))):
+            raise NotFoundError(f"there is no account {account_id}")
+        totals = await session.execute(
+            select(func.sum(Posting.amount_minor), Posting.currency)
+            .where(Posting.account == customer_account(account_id))
+            .group_by(Posting.currency)
+            .order_by(func.min(Posting.posting_id))
+        )
+    minor_units, currency = totals.first() or (0, "EUR")
+    return AccountBalance(account_id, account.name if account else account_id, Money(int(minor_units), currency))
+
+
+async def list_postings(account_id: str, page_token: str, limit: int) -> tuple[Sequence[Posting], str]:
+    """Return one page of an account's postings, newest first, and the next page token. Raises `NotFoundError`."""
+    before = decode_page_token(page_token, "postings", account_id) or str(POSTING_ID_MAX)
+    if not before.isdecimal() or int(before) > POSTING_ID_MAX:
+        raise InvalidRequestError("page_token is invalid; use the token of a previous page", code="page-token-invalid")
+    query = select(Posting).where(Posting.account == customer_account(account_id), Posting.posting_id < int(before))
+    async with service.session() as session:
+        postings = (await session.scalars(query.order_by(Posting.posting_id.desc()).limit(limit + 1))).all()
+    if not postings:
+        await get_account(account_id)
+    next_cursor = str(postings[limit - 1].posting_id) if len(postings) > limit else ""
+    return postings[:limit], encode_page_token(next_cursor, "postings", account_id)
+
+
+async def get_payment(payment_id: str) -> Payment:
+    """Return a payment, or raise `NotFoundError`."""
+    async with service.session() as session:
+        payment = await session.get(Payment, payment_id)
+    if payment is None:
+        raise NotFoundError(f"there is no payment {payment_id}")
+    return payment
+
+
+async def find_reversed_payment(transaction_id: str) -> Payment | None:
+    """Return the payment of a transaction that has been undone, or None if it had none or the card was declined."""
+    async with service.session() as session:
+        payment = await session.get(Payment, derive_payment_id(transaction_id, CHARGE.name))
+    return None if payment is None or payment.decline_code else payment

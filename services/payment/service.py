@@ -1,0 +1,55 @@
+"""The payment service, its settings and its connection to the payment provider."""
+
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from pathlib import Path
+
+from pydantic import Field
+
+from dockyard import Service, ServiceContext, ServiceSettings
+from dockyard.runtime import KEY_PATTERN, EnvelopeDecryptor
+from payment.models import Base
+from payment.provider import BREAKER_CONFIG, PaymentProvider
+
+MIGRATIONS = Path(__file__).parent / "migrations"
+
+
+class PaymentSettings(ServiceSettings):
+    card_private_keys: str = Field(
+        pattern=f"^{KEY_PATTERN}(,{KEY_PATTERN})*$",
+        repr=False,
+        description="Comma-separated private keys that decrypt card tokens. List several to rotate keys.",
+    )
+    psp_timeout_seconds: float = Field(
+        default=3.0,
+        gt=0,
+        le=60,
+        description="Timeout of one call to the payment provider. After it, the charge is in doubt.",
+    )
+    psp_calls_in_flight_max: int = Field(
+        default=256, ge=1, le=1000, description="Maximum number of concurrent calls to the payment provider."
+    )
+
+
+service = Service(
+    "payment",
+    settings=PaymentSettings,
+    metadata=Base.metadata,
+    migrations=MIGRATIONS,
+    description="Accounts, payments and their ledger.",
+)
+
+
+@service.resource
+async def provider(context: ServiceContext) -> AsyncIterator[PaymentProvider]:
+    settings = service.settings
+    policy = context.safeguards.call_policy(
+        "payment provider", context.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
+    )
+    async with aclosing(PaymentProvider(context.peer_address("psp"), settings.psp_timeout_seconds, policy)) as client:
+        yield client
+
+
+@service.resource
+def card_decryptor(context: ServiceContext) -> EnvelopeDecryptor:
+    return EnvelopeDecryptor(service.settings.card_private_keys.split(","))
