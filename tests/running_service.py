@@ -53,11 +53,7 @@ class RunningService:
 
     async def rows(self, query: str, *values: Any) -> list[tuple[Any, ...]]:
         """Run a statement on a separate connection, and return its rows."""
-        connection = await asyncpg.connect(self.url)
-        try:
-            return [tuple(row) for row in await connection.fetch(query, *values)]
-        finally:
-            await connection.close()
+        return await rows(self.url, query, *values)
 
     @asynccontextmanager
     async def locking(self, query: str) -> AsyncIterator[None]:
@@ -110,6 +106,15 @@ async def run_service(
         httpx.AsyncClient(transport=httpx.ASGITransport(service.admin_app), base_url="http://admin") as admin_http,
     ):
         yield RunningService(service, context, url, http, admin_http)
+
+
+async def rows(url: str, query: str, *values: Any) -> list[tuple[Any, ...]]:
+    """Run a statement on a new connection to the database at `url`, and return its rows."""
+    connection = await asyncpg.connect(url)
+    try:
+        return [tuple(row) for row in await connection.fetch(query, *values)]
+    finally:
+        await connection.close()
 
 
 async def together(*calls: Any) -> list[Any]:

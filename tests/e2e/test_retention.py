@@ -16,7 +16,7 @@ from shop.service_names import MESSAGING_SERVICES
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import PlatformClient
-from tests.integration.participant.harness import rows
+from tests.running_service import rows
 from tests.shop_system import SERVICES
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 

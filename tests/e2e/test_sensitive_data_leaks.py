@@ -32,7 +32,7 @@ ENCRYPTED_TOKEN = re.compile(r"\d~[0-9a-f]{8}~")
 
 # The locations that may hold a plaintext card token, and why.
 ALLOWED_CARD_LOCATIONS = {
-    "payment.payments": "a charge requested directly from the payment API, until the provider has responded",
+    "payment.external_calls": "a charge requested directly from the payment API, until the provider has responded",
 }
 # The locations that may hold a street address in every coordination mode, and why.
 ALLOWED_STREET_LOCATIONS = {
@@ -190,7 +190,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     assert found[CARD] == set(ALLOWED_CARD_LOCATIONS)
     assert found[STREET] == set(ALLOWED_STREET_LOCATIONS)
     assert "redis" in found[PUBLISHED_STREET] and found[PUBLISHED_STREET] <= set(ALLOWED_PUBLISHED_STREET_LOCATIONS)
-    leftover = databases.rows("payment", "SELECT payment_id FROM payments WHERE card_token <> ''")
+    leftover = databases.rows("payment", "SELECT transaction_id FROM external_calls")
     leftover += databases.rows("order", "SELECT saga_id FROM sagas WHERE input ? 'card'")
     databases.close()
     assert leftover == [], "a finished order must not retain a card token, even an encrypted one"

@@ -7,7 +7,7 @@ import pytest
 
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
-from tests.integration.participant.harness import rows
+from tests.running_service import rows
 from tests.shop_system import migrations_of
 
 RETENTION_DOC = (Path(__file__).parents[2] / "docs/data-retention.md").read_text()

@@ -13,7 +13,7 @@ from pydantic.fields import FieldInfo
 
 from dockyard.runtime.settings import ServiceSettings
 from order.service import OrderSettings
-from payment.config import PaymentSettings
+from payment.service import PaymentSettings
 from psp.service import PspSettings
 from shipping.service import ShippingSettings
 

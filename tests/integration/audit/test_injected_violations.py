@@ -46,9 +46,8 @@ CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
     "payment": (
         "INSERT INTO accounts VALUES ('ada', 'Ada')",
         """
-        INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
-                              created_at)
-        VALUES ('pay_1', 'ord_1', 'charge', 'ada', 9800, 'EUR', 'tok_ok', 'charged', now())
+        INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, status, created_at)
+        VALUES ('pay_1', 'ord_1', 'charge', 'ada', 9800, 'EUR', 'charged', now())
         """,
         """
         INSERT INTO postings (entry_id, account, amount_minor, currency, memo, payment_id) VALUES
@@ -111,7 +110,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     ),
     "confirmed, payment still authorised": (
         "payment",
-        "UPDATE payments SET status = 'authorised', lease_until = now()",
+        "UPDATE payments SET status = 'authorised'",
         "G3 hold-not-released ord_1",
     ),
     "confirmed, stock still held": (
@@ -337,12 +336,11 @@ EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
     ),
     "payment": (
         """
-        INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
-                              created_at)
-        SELECT 'pay_' || 40 - n, 'ord_1' || n, 'charge', 'ada', 9800, 'EUR', '', 'charged', now()
+        INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, status, created_at)
+        SELECT 'pay_' || 40 - n, 'ord_1' || n, 'charge', 'ada', 9800, 'EUR', 'charged', now()
           FROM generate_series(10, 29) AS n
          UNION ALL
-        SELECT 'pay_b' || n, 'manual', 'step ' || n, 'ada', 1, 'EUR', '', 'declined', now()
+        SELECT 'pay_b' || n, 'manual', 'step ' || n, 'ada', 1, 'EUR', 'declined', now()
           FROM generate_series(1, 9) AS n
         """,
         """

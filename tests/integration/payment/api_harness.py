@@ -1,4 +1,4 @@
-"""Test harness that serves the payment service on real sockets, wired as in production."""
+"""Test harness that runs the payment service in the test's event loop, with clients for both of its APIs."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -8,11 +8,10 @@ from typing import Any
 import grpc
 import httpx
 
-from payment.config import PaymentSettings
-from payment.main import PROCESS
+from payment.main import service
 from shop.payment.v1 import payment_pb2_grpc
 from tests.card_encryption_keys import PRIVATE_KEY
-from tests.integration.edge.servers import serve_components
+from tests.running_service import run_service
 
 # The payment provider's response delay for the card `tok_slow`.
 SLOW_CARD_DELAY_SECONDS = 0.6
@@ -26,24 +25,18 @@ class PaymentApiClients:
     # Quoted because the async stub class exists only for type checkers.
     stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
     channel: grpc.aio.Channel
+    database_url: str
 
 
 @asynccontextmanager
-async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> AsyncIterator[PaymentApiClients]:
-    """Run the payment service's REST API, gRPC API and background tasks, and yield clients for both APIs.
+async def serve_payment(database_url: str, psp_url: str, **options: Any) -> AsyncIterator[PaymentApiClients]:
+    """Run the payment service, and yield clients for its REST and gRPC APIs. `options` are those of `run_service`.
 
     The batch response timeout defaults to 10 seconds, so that a busy machine still returns final results.
     """
-    overrides = {"batch_response_timeout_seconds": 10.0, **settings}
-    peers = {"psp": psp_url, **settings.get("peers", {})}
-    overrides.pop("peers", None)
-    payment_settings = PaymentSettings(
-        database_url=database_url,
-        http_port=1,
-        admin_http_port=1,
-        peers=peers,
-        card_private_keys=PRIVATE_KEY,
-        **overrides,
-    )
-    async with PROCESS.build(payment_settings) as components, serve_components(components) as (client, channel):
-        yield PaymentApiClients(client, payment_pb2_grpc.PaymentServiceStub(channel), channel)
+    options = {"batch_response_timeout_seconds": 10.0, "card_private_keys": PRIVATE_KEY, **options}
+    async with (
+        run_service(service, database_url, peers={"psp": psp_url}, **options) as running,
+        running.grpc() as channel,
+    ):
+        yield PaymentApiClients(running.http, payment_pb2_grpc.PaymentServiceStub(channel), channel, database_url)

@@ -11,20 +11,9 @@ from tests.integration.payment.api_harness import (
     PaymentApiClients,
     serve_payment,
 )
-from tests.integration.payment.harness import MIGRATIONS, FakePaymentProvider, PaymentHarness, open_payment
+from payment.service import MIGRATIONS
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.integration.psp.api_harness import serve_psp
-
-
-@pytest.fixture
-def provider() -> FakePaymentProvider:
-    return FakePaymentProvider()
-
-
-@pytest_asyncio.fixture
-async def payments(make_database: DatabaseFactory, provider: FakePaymentProvider) -> AsyncIterator[PaymentHarness]:
-    async with open_payment(await make_database("payment", MIGRATIONS), provider) as payments:
-        yield payments
 
 
 @pytest_asyncio.fixture

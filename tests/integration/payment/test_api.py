@@ -16,7 +16,12 @@ from tests.card_encryption_keys import ENCRYPTOR
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
-from tests.integration.payment.harness import MIGRATIONS
+from payment.service import MIGRATIONS
+from payment.models import Base
+from dockyard.db import find_schema_differences
+from dockyard.http import encode_page_token
+from dockyard.runtime import generate_key_pair
+from tests.running_service import rows
 from tests.participant_commands import make_command, send_batch
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -85,6 +90,34 @@ async def test_a_refund_over_rest_shows_on_the_statement(payment: PaymentApiClie
     assert await provider_net_amounts(psp) == [0]
 
 
+async def test_the_balance_is_in_the_currency_of_the_first_charge(payment: PaymentApiClients) -> None:
+    for key, currency in enumerate(("USD", "EUR", "USD")):
+        body = payment_body() | {"amount": {"minor_units": 700, "currency": currency}}
+        await post(payment, "/v1/payments", body, key=str(key))
+    assert (await payment.http.get("/v1/accounts/ada")).json()["charged"] == {"minor_units": 1400, "currency": "USD"}
+
+
+async def test_a_replayed_request_does_not_rename_an_account(payment: PaymentApiClients) -> None:
+    for key, name in (("first", "Ada"), ("second", "Ada Lovelace"), ("first", "Ada")):
+        response = await post(payment, "/v1/accounts", {"account_id": "ada", "name": name}, key)
+    assert response.json()["name"] == "Ada Lovelace"
+
+
+async def test_a_charge_is_refunded_after_its_idempotency_record_was_purged(
+    payment: PaymentApiClients, psp: httpx.AsyncClient
+) -> None:
+    await post(payment, "/v1/payments", payment_body(transaction_id="t1"))
+    await rows(payment.database_url, "INSERT INTO barrier_purge_watermark VALUES ('t', 't9')")
+    for key in ("r1", "r2"):
+        await rows(payment.database_url, "DELETE FROM barrier")
+        assert (await post(payment, "/v1/transactions/t1/refund", key=key)).json()["amount"]["minor_units"] == 4900
+    assert await provider_net_amounts(psp) == [0]
+
+
+async def test_the_models_match_the_migrations(make_database: DatabaseFactory) -> None:
+    assert await find_schema_differences(await make_database("payment", MIGRATIONS), Base.metadata, MIGRATIONS) == []
+
+
 async def test_default_transaction_id_can_be_used_for_the_refund(payment: PaymentApiClients) -> None:
     created = await post(payment, "/v1/payments", payment_body(), key="8e03978e-40d5")
     refund = await post(payment, "/v1/transactions/key:8e03978e-40d5/refund", key="r")
@@ -151,6 +184,7 @@ INVALID_PATHS = (
     "/v1/accounts/ada/postings?page_size=201",
     "/v1/accounts/ada/postings?page_token=!",
     "/v1/accounts/ada/postings?page_token=AA",
+    *(f"/v1/accounts/ada/postings?page_token={encode_page_token(cursor, 'postings', 'ada')}" for cursor in ("x", "1" * 30)),
     "/v1/payments/%00",
     f"/v1/payments/{'x' * 65}",
 )
@@ -227,6 +261,7 @@ async def test_grpc_account_charge_and_refund_flow(payment: PaymentApiClients) -
 
 GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
     ("Charge", payment_pb2.ChargeRequest(), InvalidRequestError),
+    ("Charge", payment_pb2.ChargeRequest(transaction_id="t0", account_id="ada", amount=kernel_pb2.Money(currency="EUR"), card_token="tok_ok"), InvalidRequestError),
     ("Charge", charge_request("a\0b"), InvalidRequestError),
     ("Charge", charge_request(card="x" * 65), InvalidRequestError),
     ("Charge", charge_request(card="tok_declined"), RejectedError),
@@ -325,6 +360,22 @@ async def test_card_encrypted_for_another_order_is_rejected_permanently(payment:
         assert [await execute_batch(payment, stolen_card_command) for _ in range(2)] == [["card-decryption-failed"]] * 2
         assert await execute_batch(payment, build_command(f"thief-{mode}", UNDO, mode=mode)) == ["refunded"]
     assert await execute_batch(payment, build_command("t1", card=encrypted)) == ["charged"]
+
+
+async def test_a_card_is_stored_only_until_the_provider_has_responded(
+    make_database: DatabaseFactory, psp: httpx.AsyncClient
+) -> None:
+    database, command = await make_database("payment", MIGRATIONS), build_command("t1", card=ENCRYPTOR.encrypt("tok_ok", "t1"))
+    with closed_port() as port:
+        async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:
+            assert await execute_batch(payment, command) == ["provider-unreachable IN_DOUBT"]
+    assert await rows(database, "SELECT position('tok_ok' IN argument) FROM external_calls") == [(0,)]
+    # The first attempt may have charged the card, so losing the key must not turn into a decline.
+    async with serve_payment(database, str(psp.base_url), card_private_keys=generate_key_pair()[0]) as payment:
+        assert await execute_batch(payment, command) == ["card-decryption-failed IN_DOUBT"]
+    async with serve_payment(database, str(psp.base_url)) as payment:
+        assert await execute_batch(payment, command) == ["charged"]
+    assert await rows(database, "SELECT FROM external_calls") == []
 
 
 async def test_invalid_command_does_not_fail_its_batch(payment: PaymentApiClients) -> None:

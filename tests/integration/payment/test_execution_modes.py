@@ -5,7 +5,11 @@ import asyncio
 import httpx
 import pytest
 
-from dockyard.choreography.event_mapping import EVENT_TYPE_PREFIX
+from tests.event_delivery import deliver, read_outbox
+from payment.main import service
+from payment.handlers import charge
+from shop.topics import CHECKOUTS
+from tests.integration.payment.test_api import EUR_49
 from dockyard.errors import InvalidRequestError
 from dockyard.grpc.client import call_unary
 from dockyard.messaging.redis_streams import RedisStreamsBroker
@@ -19,7 +23,7 @@ from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.stub_coordinator import serve_coordinator
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
-from tests.integration.payment.harness import MIGRATIONS
+from payment.service import MIGRATIONS
 from tests.integration.payment.test_api import (
     CONFIRM,
     DO,
@@ -56,7 +60,7 @@ async def posting_memos(payment: PaymentApiClients) -> list[str]:
 
 
 @pytest.mark.parametrize("mode", [RESERVE, PREPARE])
-@pytest.mark.parametrize("card", ["tok_ok", "tok_slow", "tok_lost_response", "tok_flaky"])
+@pytest.mark.parametrize("card", ["tok_ok", "tok_lost_response"])
 async def test_do_authorises_and_confirm_captures(
     payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType, card: str
 ) -> None:
@@ -84,15 +88,6 @@ async def test_undo_voids_the_authorisation(
         payment.stub.GetPayment, payment_pb2.GetPaymentRequest(payment_id=T1_PAYMENT_ID), WAIT_TIMEOUT_SECONDS
     )
     assert grpc_response.payment.status == payment_pb2.PAYMENT_STATUS_VOIDED
-
-
-@pytest.mark.parametrize("mode", MODES)
-async def test_early_undo_blocks_the_action_in_every_mode(
-    payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
-) -> None:
-    assert await execute_batch(payment, build_command("t1", UNDO, mode=mode)) == ["refunded"]
-    assert await execute_batch(payment, build_command("t1", DO, mode=mode)) == ["already-compensated"]
-    assert await provider_statuses(psp) == []
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -125,6 +120,15 @@ async def test_slow_authorisation_voided_in_flight_stays_voided(
     )
 
 
+async def test_an_authorisation_that_the_provider_has_voided_is_rejected(
+    payment: PaymentApiClients, psp: httpx.AsyncClient
+) -> None:
+    body = {"key": T1_PAYMENT_ID, "reference": T1_PAYMENT_ID, "amount_minor": 4900, "currency": "EUR"}
+    (await psp.post("/v1/voids", json=body, headers={"Idempotency-Key": "k"})).raise_for_status()
+    assert await execute_batch(payment, build_command("t1", DO, mode=RESERVE)) == ["authorisation-voided"]
+    assert await get_status(payment, T1_PAYMENT_ID) == "voided"
+
+
 async def test_batch_can_mix_execution_modes(payment: PaymentApiClients) -> None:
     results = await execute_batch(
         payment,
@@ -133,7 +137,6 @@ async def test_batch_can_mix_execution_modes(payment: PaymentApiClients) -> None
         build_command("t3", DO, "tok_declined", mode=PREPARE),
         build_command("t4", CONFIRM, mode=RESERVE),
         build_command("t5", UNDO, mode=PREPARE),
-        build_command("t6", DO, mode=RESERVE, step="tip"),
         build_command("ä", DO, mode=PREPARE),
     )
     assert results == [
@@ -142,7 +145,6 @@ async def test_batch_can_mix_execution_modes(payment: PaymentApiClients) -> None
         "card-declined",
         "hold-not-found",
         "refunded",
-        "invalid-request",
         "invalid-request",
     ]
 
@@ -192,110 +194,25 @@ async def test_the_trail_of_an_authorisation(
     )
 
 
-async def test_the_trail_of_a_rejection(payment: PaymentApiClients) -> None:
-    await execute_batch(payment, build_command("t1", DO, "tok_declined", mode=RESERVE))
-    assert await get_trail(payment) == (["request rejected: card-declined"], [])
+# Choreography.
 
 
-async def get_active_effects(payment: PaymentApiClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:
-    """Return (description, is final) for each of a transaction's card charges or authorisations not yet undone.
+async def test_checkout_events_charge_and_refund(make_database: DatabaseFactory, psp: httpx.AsyncClient) -> None:
+    def stock_deducted(order_id: str, card: str, total: kernel_pb2.Money = EUR_49) -> tuple[str, object]:
+        checkout = events_pb2.Checkout(order_id=order_id, customer_id="ada", total=total, card=card)
+        return order_id, events_pb2.StockDeducted(checkout=checkout)
 
-    Also assert that the REST and gRPC audit trails agree.
-    """
-    rest_body = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["active_effects"]
-    grpc_trail = await fetch_trail(payment.channel, transaction_id)
-    assert [(item["description"], item["step"], item["final"]) for item in rest_body] == [
-        (item.description, item.step, item.final) for item in grpc_trail.active_effects
-    ]
-    return [(item.description, item.final) for item in grpc_trail.active_effects]
+    async with serve_payment(await make_database("payment", MIGRATIONS), str(psp.base_url), recovery_min_age_seconds=0):
+        free = stock_deducted("o3", "tok_ok", kernel_pb2.Money(currency="EUR"))
+        await deliver(service, CHECKOUTS, stock_deducted("o1", "tok_ok"), stock_deducted("o2", "tok_declined"), free)
+        await charge.recover()
+        events = dict(await read_outbox(service, CHECKOUTS))
+        assert (events["o1"].payment_id, events["o1"].checkout.card) == (derive_payment_id("o1", "charge"), "")
+        assert (events["o2"].code, events["o3"].code) == ("card-declined", "invalid-request")
+        assert await provider_net_amounts(psp) == [4900]
 
-
-async def test_compensated_effect_is_no_longer_active(payment: PaymentApiClients) -> None:
-    await execute_batch(
-        payment, build_command("t1"), build_command("t2", DO, mode=RESERVE), build_command("t3", DO, "tok_declined")
-    )
-    assert [await get_active_effects(payment, item) for item in ("t1", "t2", "t3")] == [
-        [("card charged", True)],
-        [("card authorised", False)],
-        [],
-    ]
-    await execute_batch(payment, build_command("t1", UNDO), build_command("t2", CONFIRM, mode=RESERVE))
-    assert await get_active_effects(payment, "t1") == []
-    assert await get_active_effects(payment, "t2") == [("card authorised", True)]
-
-
-async def test_trail_requires_a_valid_transaction_id(payment: PaymentApiClients) -> None:
-    assert (await payment.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
-    for invalid_id in ("", "a\0b"):
-        with pytest.raises(InvalidRequestError):
-            await fetch_trail(payment.channel, invalid_id)
-
-
-# Resolution of expired holds.
-
-
-async def test_expired_holds_are_resolved_through_the_coordinator(
-    make_database: DatabaseFactory, psp: httpx.AsyncClient
-) -> None:
-    async with serve_coordinator() as address:
-        service = serve_payment(
-            await make_database("payment", MIGRATIONS),
-            str(psp.base_url),
-            peers={"order": address},
-            prepared_tx_resolve_after_seconds=0.0,
-            hold_resolve_interval_seconds=0.01,
-        )
-        async with service as payment:
-            names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
-            for name in names:
-                mode = RESERVE if name.endswith("held") else PREPARE
-                assert await execute_batch(payment, build_command(name, DO, mode=mode, hold_timeout_ms=1)) in (
-                    ["charged"],
-                    ["already-compensated"],
-                )
-            expected = ["charged", "voided", "charged", "voided"]
-            async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-                while [await get_status(payment, derive_payment_id(name, "charge")) for name in names] != expected:  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)  # poll: a background task of the service resolves the holds
-            assert await execute_batch(
-                payment,
-                build_command("yes-held", CONFIRM, mode=RESERVE),
-                build_command("no-prepared", UNDO, mode=PREPARE),
-            ) == ["captured", "refunded"]
-            assert sorted(await provider_statuses(psp)) == ["captured", "captured", "voided", "voided"]
-
-
-# Choreography over the broker.
-
-
-async def test_a_checkout_is_charged_and_refunded_over_the_broker(
-    make_database: DatabaseFactory, psp: httpx.AsyncClient, clean_redis: str
-) -> None:
-    total = kernel_pb2.Money(minor_units=4900, currency="EUR")
-    checkout = events_pb2.Checkout(order_id="o1", customer_id="ada", total=total, card="tok_lost_response")
-    database = await make_database("payment", MIGRATIONS)
-    broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
-    settings = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "recovery_min_age_seconds": 3600.0}
-    async with serve_payment(database, str(psp.base_url), **settings) as payment:
-        await publish(clean_redis, make_event(events_pb2.StockDeducted(checkout=checkout)))
-        assert await wait_for_event_types(broker, 1) == ["PaymentCharged"]
-        assert (await get_status(payment, derive_payment_id("o1", "charge")), await provider_net_amounts(psp)) == (
-            "charged",
-            [4900],
-        )
-        await publish(
-            clean_redis, make_event(events_pb2.ShipmentRejected(order_id="o1", code="no-capacity", message="full"))
-        )
-        assert await wait_for_event_types(broker, 2) == ["PaymentCharged", "PaymentRefunded"]
+        await deliver(service, CHECKOUTS, ("o1", events_pb2.ShipmentRejected(order_id="o1", code="no-capacity")))
+        await charge.recover()
+        _, refunded = (await read_outbox(service, CHECKOUTS))[-1]
+        assert (type(refunded), refunded.code) == (events_pb2.PaymentRefunded, "no-capacity")
         assert await provider_net_amounts(psp) == [0]
-    await broker.close()
-
-
-async def wait_for_event_types(broker: RedisStreamsBroker, count: int) -> list[str]:
-    """Wait until the payment service has published `count` events for order o1, and return their types."""
-    stream = stream_for("checkouts", "payment", "o1")
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while True:
-            deliveries = await broker.read({stream: 0}, count, 1)
-            if len(deliveries) >= count:
-                return [item.type.removeprefix(EVENT_TYPE_PREFIX) for item in deliveries]

@@ -1,4 +1,4 @@
-"""Contract tests of the `PaymentProvider` port, for both the HTTP adapter and the in-memory fake."""
+"""Tests of how the client of the payment provider interprets its responses."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -13,29 +13,16 @@ from msgspec.structs import replace
 from dockyard.errors import InDoubtError, RejectedError, UnavailableError
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.circuit_breaker import CircuitBreaker
-from payment.adapters.payment_provider import (
-    ATTEMPTS_MAX,
-    BREAKER_CONFIG,
-    RESPONSE_BYTES_MAX,
-    HttpPaymentProvider,
-)
-from payment.domain import (
-    AlreadyVoidedVerdict,
-    ChargeApproval,
-    ChargeDecline,
-    Payment,
-    PaymentStatus,
-    ProviderVerdict,
-    derive_payment_id,
-)
-from payment.ports import ManualActionRequiredError, PaymentProvider
+from dockyard.participant import ManualActionRequiredError
+from payment.domain import derive_payment_id
+from payment.provider import ATTEMPTS_MAX, BREAKER_CONFIG, RESPONSE_BYTES_MAX, PaymentProvider
+from shop.kernel.v1.kernel_pb2 import Money
+from shop.payment.v1.payment_pb2 import Charged
 from psp.domain import SimulatedBehaviour, choose_behaviour
-from shop.money import Money
 from tests.card_encryption_keys import ENCRYPTOR, PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
-from tests.integration.payment.harness import PRICE, FakePaymentProvider, InstantSleepClock
 from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
 from tests.tracing import in_trace
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -43,31 +30,35 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 RawHttpResponseWriter = Callable[[asyncio.StreamWriter], Awaitable[None]]
 
 
-def build_payment(transaction_id: str = "t1", card: str = "tok_ok") -> Payment:
-    return Payment(
+class InstantSleepClock(ManualClock):
+    """Fake clock that advances by the requested duration on `sleep` instead of waiting."""
+
+    async def sleep(self, seconds: float) -> None:
+        self.advance(seconds)
+        await asyncio.sleep(0)
+
+
+def build_payment(transaction_id: str = "t1", amount: int = 4900, account_id: str = "ada", reference: str = "") -> Charged:
+    return Charged(
         payment_id=derive_payment_id(transaction_id, "charge"),
-        transaction_id=transaction_id,
-        step="charge",
-        account_id="ada",
-        amount=PRICE,
-        card=card,
-        status=PaymentStatus.CHARGING,
-        created_at=datetime(2026, 1, 31, tzinfo=UTC),
+        amount=Money(minor_units=amount, currency="EUR"),
+        account_id=account_id,
+        provider_reference=reference,
     )
 
 
 @asynccontextmanager
 async def open_provider(
     url: str, *, timeout_seconds: float = WAIT_TIMEOUT_SECONDS, in_flight_max: int = 8
-) -> AsyncIterator[HttpPaymentProvider]:
+) -> AsyncIterator[PaymentProvider]:
     # Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
     breaker = CircuitBreaker("payment provider", BREAKER_CONFIG, ManualClock())
     policy = CallPolicy("payment provider", InstantSleepClock(), breaker=breaker, calls_max=in_flight_max)
-    provider = HttpPaymentProvider(url, PRIVATE_KEY, timeout_seconds, policy)
+    provider = PaymentProvider(url, timeout_seconds, policy)
     try:
         yield provider
     finally:
-        await provider.close()
+        await provider.aclose()
 
 
 @pytest_asyncio.fixture
@@ -76,79 +67,22 @@ async def psp(make_database: DatabaseFactory) -> AsyncIterator[httpx.AsyncClient
         yield client
 
 
-@pytest_asyncio.fixture(params=["http", "fake"])
-async def provider(request: pytest.FixtureRequest, psp: httpx.AsyncClient) -> AsyncIterator[PaymentProvider]:
-    if request.param == "fake":
-        yield FakePaymentProvider()
-    else:
-        async with open_provider(str(psp.base_url)) as http_provider:
-            yield http_provider
+async def authorise_payment(provider: PaymentProvider, transaction_id: str = "t1") -> Charged:
+    reference = await provider.charge(build_payment(transaction_id), "tok_ok", capture=False)
+    return build_payment(transaction_id, reference=reference)
 
 
-# The contract that both implementations must meet.
-
-
-async def test_charge_is_idempotent(provider: PaymentProvider) -> None:
-    verdict = await provider.charge(build_payment())
-    assert isinstance(verdict, ChargeApproval)
-    assert await provider.charge(build_payment()) == verdict
-    assert await provider.charge(build_payment("t2")) != verdict
-
-
-async def test_declined_card_returns_a_decline_with_its_reason(provider: PaymentProvider) -> None:
-    for _ in range(2):
-        verdict = await provider.charge(build_payment(card="tok_declined"))
-        assert verdict == ChargeDecline("card-declined", "the issuer declined the card")
-
-
-async def test_refund_is_idempotent(provider: PaymentProvider) -> None:
-    verdict = await provider.charge(build_payment())
-    assert isinstance(verdict, ChargeApproval)
-    charged = replace(build_payment(), status=PaymentStatus.REFUNDING, provider_reference=verdict.reference)
-    await provider.refund(charged)
-    await provider.refund(charged)
-    assert await provider.charge(build_payment()) == verdict
-
-
-async def authorise_payment(provider: PaymentProvider, transaction_id: str = "t1") -> Payment:
-    """Authorise a payment at the provider and return it with its new status and provider reference."""
-    pending = replace(build_payment(transaction_id), status=PaymentStatus.AUTHORISING)
-    verdict = await provider.authorise(pending)
-    assert isinstance(verdict, ChargeApproval)
-    return replace(pending, status=PaymentStatus.AUTHORISED, provider_reference=verdict.reference)
-
-
-async def test_authorise_and_capture_are_idempotent_and_refundable(provider: PaymentProvider) -> None:
-    authorised = await authorise_payment(provider)
-    assert await authorise_payment(provider) == authorised
-    for _ in range(2):
-        await provider.capture(authorised)
-    assert await authorise_payment(provider) == authorised
-    await provider.refund(replace(authorised, status=PaymentStatus.REFUNDING))
-
-
-async def test_a_declined_card_is_not_authorised(provider: PaymentProvider) -> None:
-    for _ in range(2):
-        verdict = await provider.authorise(
-            replace(build_payment(card="tok_declined"), status=PaymentStatus.AUTHORISING)
-        )
-        assert verdict == ChargeDecline("card-declined", "the issuer declined the card")
-
-
-async def test_voided_authorisation_stays_voided(provider: PaymentProvider) -> None:
-    authorised = await authorise_payment(provider)
-    for _ in range(2):
-        await provider.void(authorised)
-    assert await provider.authorise(authorised) == AlreadyVoidedVerdict()
-
-
-async def test_early_void_blocks_a_later_authorisation(provider: PaymentProvider) -> None:
-    late = replace(build_payment(), status=PaymentStatus.AUTHORISING)
-    await provider.void(late)
-    assert await provider.authorise(late) == AlreadyVoidedVerdict()
-
-
-# The HTTP adapter against the psp service's test cards.
+async def test_every_request_can_be_repeated(psp: httpx.AsyncClient) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        assert await provider.charge(build_payment(), "tok_ok") == await provider.charge(build_payment(), "tok_ok")
+        refunded, voided = await authorise_payment(provider, "t2"), await authorise_payment(provider, "t3")
+        for _ in range(2):
+            assert await authorise_payment(provider, "t2") == refunded
+            await provider.capture(refunded)
+            await provider.refund(refunded)
+            await provider.void(voided)
+    charges = (await psp.get("/v1/charges")).json()["charges"]
+    assert [(item["status"], item["refunded_minor"]) for item in charges] == [("captured", 0), ("captured", 4900), ("voided", 0)]
 
 
 def find_flaky_transaction(first: SimulatedBehaviour) -> str:
@@ -157,45 +91,25 @@ def find_flaky_transaction(first: SimulatedBehaviour) -> str:
     return next(name for name in names if choose_behaviour("tok_flaky", derive_payment_id(name, "charge"), 0) is first)
 
 
-@pytest.mark.parametrize("card", ["tok_ok", "tok_slow", "tok_lost_response", "tok_rate_limited"])
-async def test_card_with_transient_failures_is_charged_once(psp: httpx.AsyncClient, card: str) -> None:
-    async with open_provider(str(psp.base_url)) as provider:
-        assert isinstance(await provider.charge(build_payment(card=card)), ChargeApproval)
-    assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
-
-
 @pytest.mark.parametrize("first", [SimulatedBehaviour.FAIL, SimulatedBehaviour.HANG_UP])
 async def test_a_flaky_card_is_charged_once(psp: httpx.AsyncClient, first: SimulatedBehaviour) -> None:
     async with open_provider(str(psp.base_url)) as provider:
-        assert isinstance(
-            await provider.charge(build_payment(find_flaky_transaction(first), "tok_flaky")), ChargeApproval
-        )
+        await provider.charge(build_payment(find_flaky_transaction(first)), "tok_flaky")
     assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
 
 
-async def test_unknown_card_is_declined(psp: httpx.AsyncClient) -> None:
+async def test_a_decline_is_final_even_for_a_retry_and_omits_the_card(psp: httpx.AsyncClient) -> None:
     async with open_provider(str(psp.base_url)) as provider:
-        verdict = await provider.charge(build_payment(card="tok_nope"))
-    assert isinstance(verdict, ChargeDecline)
-    assert (verdict.code, verdict.message) == ("unknown-card", "there is no card '…'")
-
-
-async def test_encrypted_card_is_bound_to_its_transaction(psp: httpx.AsyncClient) -> None:
-    encrypted = ENCRYPTOR.encrypt("tok_ok", "t1")
-    async with open_provider(str(psp.base_url)) as provider:
-        assert isinstance(await provider.charge(build_payment("t1", encrypted)), ChargeApproval)
-        for operation in (provider.charge, provider.authorise):
-            with pytest.raises(RejectedError) as exc_info:
-                await operation(build_payment("t2", encrypted))
-            assert exc_info.value.code == "card-decryption-failed"
-    assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
+        with pytest.raises(RejectedError) as decline:
+            await provider.charge(build_payment(), "tok_nope", is_retry=True)
+    assert (decline.value.code, decline.value.message) == ("unknown-card", "there is no card '…'")
 
 
 async def test_idempotency_key_reuse_is_in_doubt(psp: httpx.AsyncClient) -> None:
     async with open_provider(str(psp.base_url)) as provider:
-        await provider.charge(build_payment())
+        await provider.charge(build_payment(), "tok_ok")
         with pytest.raises(InDoubtError, match="422"):
-            await provider.charge(replace(build_payment(), amount=Money(1, "EUR")))
+            await provider.charge(build_payment(amount=1), "tok_ok")
 
 
 async def test_capture_and_void_are_mutually_exclusive(psp: httpx.AsyncClient) -> None:
@@ -215,14 +129,14 @@ async def test_capture_and_void_are_mutually_exclusive(psp: httpx.AsyncClient) -
 async def test_refund_of_unknown_or_malformed_reference_is_rejected(psp: httpx.AsyncClient, reference: str) -> None:
     async with open_provider(str(psp.base_url)) as provider:
         with pytest.raises(RejectedError, match="returned 4"):
-            await provider.refund(replace(build_payment(), provider_reference=reference))
+            await provider.refund(build_payment(reference=reference))
 
 
 @pytest.mark.parametrize("card", ["tok ok", "tok_\U0001f600", "tok_ok\n", "../tok", "x" * 500])
 async def test_malformed_card_is_declined(psp: httpx.AsyncClient, card: str) -> None:
     async with open_provider(str(psp.base_url)) as provider:
-        verdict = await provider.charge(build_payment(card=card))
-    assert isinstance(verdict, ChargeDecline)
+        with pytest.raises(RejectedError):
+            await provider.charge(build_payment(), card)
     assert (await psp.get("/v1/charges")).json()["charges"] == []
 
 
@@ -260,9 +174,9 @@ def respond_with(status: str, body: str = "", *headers: str) -> RawHttpResponseW
     return write_response
 
 
-async def charge_at(url: str, **limits: float) -> ProviderVerdict:
-    async with open_provider(url, timeout_seconds=limits.get("seconds", WAIT_TIMEOUT_SECONDS)) as provider:
-        return await provider.charge(build_payment())
+async def charge_at(url: str, *, is_retry: bool = False) -> str:
+    async with open_provider(url) as provider:
+        return await provider.charge(build_payment(), "tok_ok", is_retry=is_retry)
 
 
 @pytest.mark.parametrize(
@@ -315,30 +229,32 @@ async def test_inconclusive_response_is_in_doubt(status: str, body: str) -> None
             await charge_at(url)
         async with open_provider(url) as provider:
             with pytest.raises(InDoubtError, match=status[:3]):
-                await provider.refund(replace(build_payment(), provider_reference="ch_1"))
+                await provider.refund(build_payment(reference="ch_1"))
 
 
 @pytest.mark.parametrize("status", ["400 Bad Request", "413 Too Large", "422 Unprocessable"])
 async def test_invalid_request_response_is_a_decline(status: str) -> None:
     async with serve_stub(respond_with(status, '{"code": "invalid-request", "detail": "no such card"}')) as url:
-        assert await charge_at(url) == ChargeDecline(
-            "provider-rejected", f"the payment provider returned {status[:3]} no such card"
-        )
+        with pytest.raises(RejectedError, match=f"returned {status[:3]} no such card") as decline:
+            await charge_at(url, is_retry=True)
+    assert decline.value.code == "provider-rejected"
 
 
 @pytest.mark.parametrize("status", ["403 Forbidden", "404 Not Found", "409 Conflict", "451 Unavailable"])
-async def test_other_client_error_response_is_a_rejection(status: str) -> None:
+async def test_other_client_error_rejects_only_a_first_attempt(status: str) -> None:
     async with serve_stub(respond_with(status, '{"code": "blocked"}')) as url:
         with pytest.raises(RejectedError, match=status[:3]):
             await charge_at(url)
+        with pytest.raises(ManualActionRequiredError):
+            await charge_at(url, is_retry=True)
 
 
 @pytest.mark.parametrize("body", ["", "not JSON", '{"code": ""}'])
 async def test_decline_without_a_code_gets_the_default_code(body: str) -> None:
     async with serve_stub(respond_with("402 Payment Required", body)) as url:
-        verdict = await charge_at(url)
-    assert isinstance(verdict, ChargeDecline)
-    assert verdict.code == "card-declined"
+        with pytest.raises(RejectedError) as decline:
+            await charge_at(url)
+    assert decline.value.code == "card-declined"
 
 
 async def test_oversized_response_is_in_doubt() -> None:
@@ -415,11 +331,11 @@ async def test_the_breaker_opens_when_many_customers_fail_and_not_for_one() -> N
         ]:
             received = len(request_headers)
             with pytest.raises(InDoubtError):
-                await provider.charge(replace(build_payment(), account_id=customer))
+                await provider.charge(build_payment(account_id=customer), "tok_ok")
             assert len(request_headers) > received
         received = len(request_headers)
         with pytest.raises(UnavailableError) as exc_info:
-            await provider.charge(build_payment())
+            await provider.charge(build_payment(), "tok_ok")
     assert (exc_info.value.code, len(request_headers)) == ("breaker-open", received)
 
 
@@ -428,7 +344,7 @@ async def test_cookies_are_not_sent_back() -> None:
     charged = respond_with("201 Created", '{"charge_id": "ch_1"}', "Set-Cookie: session=ada")
     async with serve_stub(charged, request_headers) as url, open_provider(url) as provider:
         for _ in range(2):
-            await provider.charge(build_payment())
+            await provider.charge(build_payment(), "tok_ok")
     assert b"session" not in request_headers[1]
 
 
@@ -451,10 +367,10 @@ async def test_bulkhead_limits_calls_in_flight() -> None:
         open_provider(url, in_flight_max=2) as provider,
         asyncio.TaskGroup() as group,
     ):
-        calls = [group.create_task(provider.charge(build_payment(f"t{number}"))) for number in range(6)]
+        calls = [group.create_task(provider.charge(build_payment(f"t{number}"), "tok_ok")) for number in range(6)]
         await limit_reached.wait()
         release.set()
-    assert {call.result() for call in calls} == {ChargeApproval("ch_1")}
+    assert {call.result() for call in calls} == {"ch_1"}
     assert peak == 2
 
 
@@ -462,7 +378,7 @@ async def test_provider_is_called_through_the_proxy(monkeypatch: pytest.MonkeyPa
     request_headers: list[bytes] = []
     async with serve_stub(respond_with("201 Created", '{"charge_id": "ch_1"}'), request_headers) as proxy:
         monkeypatch.setenv("http_proxy", proxy)
-        assert await charge_at("http://cards.invalid") == ChargeApproval("ch_1")
+        assert await charge_at("http://cards.invalid") == "ch_1"
     assert request_headers[0].startswith(b"POST http://cards.invalid/v1/charges ")
 
 

@@ -70,12 +70,12 @@ class ExternalFunction(Generic[T]):
         self.before_hook: Hook[T] | None = None
         self.after_hook: Hook[T] | None = None
 
-    def before(self, hook: Hook[T]) -> Hook[T]:
+    def before(self, hook: Hook[T]) -> Hook[Any]:
         """Declare `async def hook(tx, argument)`, which commits once, before the first call."""
         self.before_hook = hook
         return hook
 
-    def after(self, hook: Hook[T]) -> Hook[T]:
+    def after(self, hook: Hook[T]) -> Hook[Any]:
         """Declare `async def hook(tx, argument)`, which commits once, after the call has succeeded."""
         self.after_hook = hook
         return hook
