@@ -1,15 +1,15 @@
-"""Tests that a stock deduction, charge or booking scans no whole table or index, even if planned on small tables."""
-
-from pathlib import Path
-from typing import Any
+"""Tests that a stock deduction or a charge scans no whole table or index, even if planned on small tables."""
 
 import asyncpg
 import pytest
 
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import confirm, deduct, serve_inventory
-from tests.integration.participant.participant_adapters import PARTICIPANT_ADAPTERS
-from tests.participant_commands import RESERVE
+from tests.integration.payment.api_harness import serve_payment
+from tests.integration.payment.test_api import build_command, execute_batch
+from tests.integration.psp.api_harness import serve_psp
+from tests.participant_commands import CONFIRM, RESERVE
+from tests.shop_system import migrations_of
 from tests.waiting import until
 
 # Each pooled connection prepares each statement once. With this many orders, some reuse only cached plans.
@@ -25,30 +25,19 @@ SELECT_FULL_SCANS = """
 SMALL_TABLE_ROWS = 40
 
 
-each_participant = pytest.mark.parametrize(
-    "opened", PARTICIPANT_ADAPTERS, ids=lambda open_participant: open_participant.__name__.removeprefix("open_")
-)
-
-
-@each_participant
-async def test_a_step_does_no_full_scan_even_if_planned_on_small_tables(
-    opened: Any, make_database: DatabaseFactory
-) -> None:
-    urls = []
-
-    async def make_and_record(name: str, migrations: Path | None = None) -> str:
-        urls.append(await make_database(name, migrations))
-        return urls[-1]
-
-    for initial_rows in (0, SMALL_TABLE_ROWS):
-        # The second round plans every statement with statistics of tables that have a few rows.
-        async with opened(make_and_record) as participant:
-            for number in range(initial_rows):
-                await participant.do(transaction_id=f"before_{number}")
-            await analyze(urls[-1])
-            for number in range(ORDERS):
-                await participant.do(transaction_id=f"ord_{number}")
-        assert await find_full_scans(urls[-1]) == []
+@pytest.mark.parametrize("initial_rows", [0, SMALL_TABLE_ROWS])
+async def test_a_charge_does_no_full_scan(make_database: DatabaseFactory, initial_rows: int) -> None:
+    url = await make_database("payment", migrations_of("payment"))
+    async with (
+        serve_psp(await make_database("psp", migrations_of("psp"))) as psp,
+        serve_payment(url, str(psp.base_url)) as payment,
+    ):
+        await execute_batch(payment, *(build_command(f"before_{number}") for number in range(initial_rows)))
+        await analyze(url)
+        for number in range(ORDERS):
+            assert await execute_batch(payment, build_command(f"ord_{number}", mode=RESERVE)) == ["charged"]
+            assert await execute_batch(payment, build_command(f"ord_{number}", CONFIRM)) == ["captured"]
+    assert await find_full_scans(url) == []
 
 
 @pytest.mark.parametrize("initial_rows", [0, SMALL_TABLE_ROWS])

@@ -57,7 +57,9 @@ class Replica:
     ) -> str:
         """Send a command, and return "done", "nothing" if the action was not in effect, or the error code."""
         request = Application(name) if operation is DO else None
-        (outcome,) = await together(self.running.execute(APPLY, trip, request, operation, mode=mode, coordinator="trips"))
+        (outcome,) = await together(
+            self.running.execute(APPLY, trip, request, operation, mode=mode, coordinator="trips")
+        )
         return "nothing" if outcome is None else describe(outcome)
 
     async def lose_response(self, operation: Operation = DO, mode: ExecutionMode = IMMEDIATE, **fields: str) -> None:
@@ -137,10 +139,11 @@ async def test_an_action_needs_only_its_function(url: str) -> None:
 
 async def test_duplicates_share_one_call_that_outlives_its_caller(visas: Replica, consulate: Consulate) -> None:
     consulate.gate.clear()
-    first = asyncio.ensure_future(visas.send())
-    await visas.wait_for_calls("apply")
+    async with asyncio.TaskGroup() as group:
+        first = group.create_task(visas.send())
+        await visas.wait_for_calls("apply")
+        first.cancel()
     assert (await visas.journal(), await visas.leftovers()) == (["applying"], ["call"])
-    first.cancel()
     duplicates = asyncio.gather(*(visas.apply(Application(), transaction_id="t1") for _ in range(3)))
     assert await visas.send(name="bob") == "idempotency-key-reused"
     consulate.gate.set()
@@ -186,7 +189,11 @@ async def test_a_rejection_is_final(visas: Replica, consulate: Consulate, mode: 
             await visas.running.execute(APPLY, "t1", Application("refused"), mode=mode)
         assert (rejection.value.code, rejection.value.details) == ("visa-refused", {"name": "refused"})
     assert [await visas.send(CONFIRM, mode), await visas.send(UNDO, mode)] == ["hold-not-found", "nothing"]
-    assert (len(consulate.calls), await visas.journal(), await visas.leftovers()) == (1, ["applying", "visa-refused"], [])
+    assert (len(consulate.calls), await visas.journal(), await visas.leftovers()) == (
+        1,
+        ["applying", "visa-refused"],
+        [],
+    )
 
 
 @pytest.mark.parametrize("error", [UnavailableError("down"), NotFoundError("gone"), ZeroDivisionError()])
@@ -289,13 +296,18 @@ async def test_a_confirm_does_not_start_once_a_compensation_waits(visas: Replica
 async def test_a_try_in_flight_can_be_cancelled_without_its_result(url: str, consulate: Consulate) -> None:
     async with open_replica(url, consulate, declared={"cancel_in_doubt": True}) as visas:
         consulate.gate.clear()
-        reserving = asyncio.ensure_future(visas.send(DO, RESERVE))
-        await visas.wait_for_calls("reserve")
-        cancelling = asyncio.ensure_future(visas.send(UNDO, RESERVE))
-        await visas.wait_for_calls("reserve", "block")
-        consulate.gate.set()
+        async with asyncio.TaskGroup() as group:
+            reserving = group.create_task(visas.send(DO, RESERVE))
+            await visas.wait_for_calls("reserve")
+            cancelling = group.create_task(visas.send(UNDO, RESERVE))
+            await visas.wait_for_calls("reserve", "block")
+            consulate.gate.set()
         assert [await reserving, await cancelling] == ["already-compensated", "nothing"]
-        assert (consulate.statuses, await visas.journal(), await visas.leftovers()) == ({"blocked": 1}, ["applying"], [])
+        assert (consulate.statuses, await visas.journal(), await visas.leftovers()) == (
+            {"blocked": 1},
+            ["applying"],
+            [],
+        )
         # An action is always resolved, because only a try can be cancelled.
         await visas.lose_response(trip="t2")
         assert [await visas.send(UNDO, trip="t2"), consulate.call_names[-1]] == ["done", "withdraw"]
@@ -329,9 +341,9 @@ async def test_commands_that_race_on_two_replicas_leave_no_effect(
 async def test_a_confirm_waits_for_a_cancel_that_has_not_committed(visas: Replica) -> None:
     await visas.send(DO, RESERVE)
     runtime = visas.running.context.get(ParticipantRuntime)
-    async with visas.running.context.unit() as unit:
+    async with asyncio.TaskGroup() as group, visas.running.context.unit() as unit:
         await runtime.execute_in_unit(unit, [ActionCommand(APPLY, "t1", UNDO, mode=RESERVE)])
-        confirming = asyncio.ensure_future(visas.send(CONFIRM, RESERVE))
+        confirming = group.create_task(visas.send(CONFIRM, RESERVE))
         await visas.running.wait_for_lock_waiter()
     assert (await confirming, visas.consulate.call_names) == ("nothing", ["reserve"])
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from sqlalchemy import text
 
 from dockyard import Action, ExternalCall, InvalidRequestError, RejectedError, Service, ServiceSettings, Transaction
-from dockyard.choreography import ActionRule, CompensationRule, Publish
+from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
 from dockyard.messaging import Topic
 from dockyard.participant import ExternalActionHandler
 from dockyard.runtime import current_request
@@ -159,7 +159,7 @@ async def _find_visa(tx: Transaction) -> Visa | None:
     return Visa("found") if await tx.session.scalar(query, {"id": tx.id}) == "granted immediate" else None
 
 
-RULES = [
+RULES: list[Rule] = [
     ActionRule(
         TRIPS,
         Application,

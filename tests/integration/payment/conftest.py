@@ -1,9 +1,9 @@
 from collections.abc import AsyncIterator
 
 import httpx
-import pytest
 import pytest_asyncio
 
+from payment.service import MIGRATIONS
 from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import (
     SHORT_RESPONSE_TIMEOUT_SECONDS,
@@ -11,7 +11,6 @@ from tests.integration.payment.api_harness import (
     PaymentApiClients,
     serve_payment,
 )
-from payment.service import MIGRATIONS
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.integration.psp.api_harness import serve_psp
 

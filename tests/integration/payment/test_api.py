@@ -5,10 +5,15 @@ from typing import Any
 import httpx
 import pytest
 
+from dockyard.db import find_schema_differences
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
 from dockyard.grpc.client import call_unary
+from dockyard.http import encode_page_token
+from dockyard.runtime import generate_key_pair
 from dockyard.v1 import participant_pb2
 from payment.domain import derive_payment_id
+from payment.models import Base
+from payment.service import MIGRATIONS
 from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
@@ -16,13 +21,8 @@ from tests.card_encryption_keys import ENCRYPTOR
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
-from payment.service import MIGRATIONS
-from payment.models import Base
-from dockyard.db import find_schema_differences
-from dockyard.http import encode_page_token
-from dockyard.runtime import generate_key_pair
-from tests.running_service import rows
 from tests.participant_commands import make_command, send_batch
+from tests.running_service import rows
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 DO, UNDO, CONFIRM = (
@@ -99,8 +99,8 @@ async def test_the_balance_is_in_the_currency_of_the_first_charge(payment: Payme
 
 async def test_a_replayed_request_does_not_rename_an_account(payment: PaymentApiClients) -> None:
     for key, name in (("first", "Ada"), ("second", "Ada Lovelace"), ("first", "Ada")):
-        response = await post(payment, "/v1/accounts", {"account_id": "ada", "name": name}, key)
-    assert response.json()["name"] == "Ada Lovelace"
+        await post(payment, "/v1/accounts", {"account_id": "ada", "name": name}, key)
+    assert (await payment.http.get("/v1/accounts/ada")).json()["name"] == "Ada Lovelace"
 
 
 async def test_a_charge_is_refunded_after_its_idempotency_record_was_purged(
@@ -184,7 +184,10 @@ INVALID_PATHS = (
     "/v1/accounts/ada/postings?page_size=201",
     "/v1/accounts/ada/postings?page_token=!",
     "/v1/accounts/ada/postings?page_token=AA",
-    *(f"/v1/accounts/ada/postings?page_token={encode_page_token(cursor, 'postings', 'ada')}" for cursor in ("x", "1" * 30)),
+    *(
+        f"/v1/accounts/ada/postings?page_token={encode_page_token(cursor, 'postings', 'ada')}"
+        for cursor in ("x", "1" * 30)
+    ),
     "/v1/payments/%00",
     f"/v1/payments/{'x' * 65}",
 )
@@ -261,7 +264,13 @@ async def test_grpc_account_charge_and_refund_flow(payment: PaymentApiClients) -
 
 GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
     ("Charge", payment_pb2.ChargeRequest(), InvalidRequestError),
-    ("Charge", payment_pb2.ChargeRequest(transaction_id="t0", account_id="ada", amount=kernel_pb2.Money(currency="EUR"), card_token="tok_ok"), InvalidRequestError),
+    (
+        "Charge",
+        payment_pb2.ChargeRequest(
+            transaction_id="t0", account_id="ada", amount=kernel_pb2.Money(currency="EUR"), card_token="tok_ok"
+        ),
+        InvalidRequestError,
+    ),
     ("Charge", charge_request("a\0b"), InvalidRequestError),
     ("Charge", charge_request(card="x" * 65), InvalidRequestError),
     ("Charge", charge_request(card="tok_declined"), RejectedError),
@@ -365,7 +374,10 @@ async def test_card_encrypted_for_another_order_is_rejected_permanently(payment:
 async def test_a_card_is_stored_only_until_the_provider_has_responded(
     make_database: DatabaseFactory, psp: httpx.AsyncClient
 ) -> None:
-    database, command = await make_database("payment", MIGRATIONS), build_command("t1", card=ENCRYPTOR.encrypt("tok_ok", "t1"))
+    database, command = (
+        await make_database("payment", MIGRATIONS),
+        build_command("t1", card=ENCRYPTOR.encrypt("tok_ok", "t1")),
+    )
     with closed_port() as port:
         async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:
             assert await execute_batch(payment, command) == ["provider-unreachable IN_DOUBT"]

@@ -15,25 +15,25 @@ import httpx
 import pytest
 import pytest_asyncio
 
+from dockyard.core.context import commit_failpoints
 from dockyard.errors import DockyardError
 from dockyard.grpc.client import create_channel
+from dockyard.participant.external.executor import call_failpoints
 from dockyard.participant.prepared_transactions import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
-from dockyard.core.context import commit_failpoints
 from dockyard.runtime import failpoints
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.ports import free_port
-from payment.service import MIGRATIONS
 from payment.main import service
-from dockyard.participant.external.executor import call_failpoints
+from payment.service import MIGRATIONS
 from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
 from tests.card_encryption_keys import PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.forked_service import ForkedService
-from tests.running_service import rows
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.participant_commands import make_command, send_batch
+from tests.running_service import rows
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 RECOVERY_TIMEOUT_SECONDS = 60.0

@@ -1,32 +1,25 @@
 """Tests of the payment service under TCC, two-phase commit and choreography, against the provider simulator."""
 
-import asyncio
-
 import httpx
 import pytest
 
-from tests.event_delivery import deliver, read_outbox
-from payment.main import service
-from payment.handlers import charge
-from shop.topics import CHECKOUTS
-from tests.integration.payment.test_api import EUR_49
-from dockyard.errors import InvalidRequestError
 from dockyard.grpc.client import call_unary
-from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.stream_partitioning import stream_for
 from dockyard.v1 import participant_pb2
 from payment.domain import derive_payment_id
+from payment.handlers import charge
+from payment.main import service
+from payment.service import MIGRATIONS
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
-from tests.checkout_event_helpers import make_event, publish
+from shop.topics import CHECKOUTS
 from tests.conftest import DatabaseFactory
-from tests.integration.participant.stub_coordinator import serve_coordinator
+from tests.event_delivery import deliver, read_outbox
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
-from payment.service import MIGRATIONS
 from tests.integration.payment.test_api import (
     CONFIRM,
     DO,
+    EUR_49,
     UNDO,
     build_command,
     execute_batch,
@@ -34,7 +27,6 @@ from tests.integration.payment.test_api import (
     retry_until_finished,
 )
 from tests.participant_commands import fetch_trail
-from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE, RESERVE, PREPARE = (

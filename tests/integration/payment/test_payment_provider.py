@@ -3,23 +3,20 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime
 
 import httpx
 import pytest
 import pytest_asyncio
-from msgspec.structs import replace
 
 from dockyard.errors import InDoubtError, RejectedError, UnavailableError
+from dockyard.participant import ManualActionRequiredError
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.circuit_breaker import CircuitBreaker
-from dockyard.participant import ManualActionRequiredError
 from payment.domain import derive_payment_id
 from payment.provider import ATTEMPTS_MAX, BREAKER_CONFIG, RESPONSE_BYTES_MAX, PaymentProvider
+from psp.domain import SimulatedBehaviour, choose_behaviour
 from shop.kernel.v1.kernel_pb2 import Money
 from shop.payment.v1.payment_pb2 import Charged
-from psp.domain import SimulatedBehaviour, choose_behaviour
-from tests.card_encryption_keys import ENCRYPTOR, PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
@@ -38,7 +35,9 @@ class InstantSleepClock(ManualClock):
         await asyncio.sleep(0)
 
 
-def build_payment(transaction_id: str = "t1", amount: int = 4900, account_id: str = "ada", reference: str = "") -> Charged:
+def build_payment(
+    transaction_id: str = "t1", amount: int = 4900, account_id: str = "ada", reference: str = ""
+) -> Charged:
     return Charged(
         payment_id=derive_payment_id(transaction_id, "charge"),
         amount=Money(minor_units=amount, currency="EUR"),
@@ -82,7 +81,11 @@ async def test_every_request_can_be_repeated(psp: httpx.AsyncClient) -> None:
             await provider.refund(refunded)
             await provider.void(voided)
     charges = (await psp.get("/v1/charges")).json()["charges"]
-    assert [(item["status"], item["refunded_minor"]) for item in charges] == [("captured", 0), ("captured", 4900), ("voided", 0)]
+    assert [(item["status"], item["refunded_minor"]) for item in charges] == [
+        ("captured", 0),
+        ("captured", 4900),
+        ("voided", 0),
+    ]
 
 
 def find_flaky_transaction(first: SimulatedBehaviour) -> str:

@@ -6,13 +6,13 @@ import pytest
 
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.db.database import Database
+from dockyard.participant.external.call_table import CALLS_BACKLOG
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.runtime.clock import SystemClock
 from dockyard.saga.runtime import SAGA_BACKLOG
 from dockyard.telemetry import metrics, names
 from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
 from order.choreography_timeouts import CHOREOGRAPHY_BACKLOG
-from payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
 from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
 from tests.shop_system import migrations_of
@@ -49,18 +49,15 @@ CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int
         {"holds": 1, "prepared transactions": 0},
     ),
     "payment": (
-        (*PAYMENT, PREPARED_TRANSACTIONS_BACKLOG),
+        (CALLS_BACKLOG,),
         (
-            "INSERT INTO accounts VALUES ('ada', 'Ada')",
             """
-            INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token,
-                                  status, created_at, lease_until)
-            VALUES ('pay_1', 'o1', 's', 'ada', 1, 'EUR', 't', 'charging', now() - interval '60 s', NULL),
-                   ('pay_2', 'o2', 's', 'ada', 1, 'EUR', 't', 'authorised', now(), now() - interval '70 s')
+            INSERT INTO external_calls
+            VALUES ('ord_1', 's', 'do', 's', 'immediate', '', 0, '', 'execute', '', true, now() - interval '60 s')
             """,
         ),
-        ServiceHealthMetrics({"holds": 70, "payments": 60, "prepared transactions": 0}),
-        {"holds": 1, "payments": 1, "prepared transactions": 0},
+        ServiceHealthMetrics({"external calls": 60}),
+        {"external calls": 1},
     ),
 }
 
