@@ -43,10 +43,11 @@ EXTERNAL_CALLS_DDL = (
 _COLUMNS = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
 _STEPS = "unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)"
 
+# Ordering by the columns of `barrier` would make a scan of its whole index look cheap while the table is small.
 LOCK_STEPS = text(
     f"""
     SELECT FROM barrier JOIN {_STEPS}
-     WHERE operation = 'do' ORDER BY barrier.transaction_id, barrier.step FOR UPDATE OF barrier
+     WHERE operation = 'do' ORDER BY wanted.transaction_id, wanted.step FOR UPDATE OF barrier
     """  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # Omits the row with which a compensation blocks an action that never ran.
