@@ -41,13 +41,15 @@ EXTERNAL_CALLS_DDL = (
 )
 
 _COLUMNS = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
-_STEPS = "unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)"
+# The first condition is redundant. Without it, a plan made while a table is small may scan its whole index.
+_IN_STEPS = """
+    transaction_id = ANY(:transaction_ids)
+    AND (transaction_id, step) IN (SELECT * FROM unnest(:transaction_ids, :steps))
+"""
 
-# Ordering by the columns of `barrier` would make a scan of its whole index look cheap while the table is small.
 LOCK_STEPS = text(
     f"""
-    SELECT FROM barrier JOIN {_STEPS}
-     WHERE operation = 'do' ORDER BY wanted.transaction_id, wanted.step FOR UPDATE OF barrier
+    SELECT FROM barrier WHERE {_IN_STEPS} AND operation = 'do' ORDER BY transaction_id, step FOR UPDATE
     """  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # Omits the row with which a compensation blocks an action that never ran.
@@ -55,10 +57,10 @@ SELECT_RECORDS = text(
     f"""
     SELECT transaction_id, step, operation, result,
            EXISTS (SELECT FROM holds WHERE (transaction_id, step) = (barrier.transaction_id, barrier.step))
-      FROM barrier JOIN {_STEPS} WHERE inserted_by = operation
+      FROM barrier WHERE {_IN_STEPS} AND inserted_by = operation
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
-SELECT_CALLS = text(f"SELECT {_COLUMNS} FROM external_calls JOIN {_STEPS}").bindparams(  # noqa: S608
+SELECT_CALLS = text(f"SELECT {_COLUMNS} FROM external_calls WHERE {_IN_STEPS}").bindparams(  # noqa: S608
     *text_arrays("transaction_ids", "steps")
 )
 SELECT_OLD_CALLS = text(
