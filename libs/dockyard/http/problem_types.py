@@ -138,7 +138,7 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
 }
 
 _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
-    "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE),
+    "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE, DO_NOT_RETRY),
     "already-compensating": ProblemType("The transaction is already being compensated.", RELOAD_STATE),
     "compensated-by-operator": ProblemType("An operator compensated the transaction.", DO_NOT_RETRY),
     "evidence-contradicted": ProblemType(
