@@ -74,4 +74,38 @@ MUTANTS = (
         "return EmptyCompensationVerdict()",
         ("tests/integration/participant/test_retention.py::test_effect_is_compensated_once_after_the_purge",),
     ),
+    Mutant(
+        "a confirm and a cancel of one hold both run",
+        "libs/dockyard/participant/holds.py",
+        " FOR UPDATE OF holds",
+        "",
+        (
+            "tests/integration/participant/test_actions.py::test_completions_of_one_hold_on_two_replicas_run_one_after_the_other",
+        ),
+    ),
+    Mutant(
+        "a failed command keeps its idempotency key",
+        "libs/dockyard/participant/results.py",
+        "for key, outcome in new if isinstance(outcome, Exception)]",
+        "for key, outcome in new if False]",
+        (
+            "tests/integration/participant/test_actions.py::test_failing_commands_leave_no_writes_and_do_not_fail_their_batch",
+        ),
+    ),
+    Mutant(
+        "the steps of a transaction share one prepared transaction",
+        "libs/dockyard/participant/two_phase.py",
+        'return f"{command.transaction_id} {command.step}"',
+        "return command.transaction_id",
+        ("tests/integration/participant/test_actions.py::test_two_steps_of_one_transaction_are_independent",),
+    ),
+    Mutant(
+        "a transaction is purged when one of its coordinators has ended it",
+        "libs/dockyard/participant/retention.py",
+        "if names and all(",
+        "if names and any(",
+        (
+            "tests/integration/participant/test_retention.py::test_coordinator_that_is_down_delays_only_its_own_transactions",
+        ),
+    ),
 )
