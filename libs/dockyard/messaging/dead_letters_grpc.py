@@ -69,10 +69,5 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
         )
 
 
-def add_dead_letter_servicer(server: grpc.aio.Server, admin: DeadLetterAdmin) -> None:
-    """Register the dead letter admin service on a gRPC server."""
-    messages_pb2_grpc.add_MessageServiceServicer_to_server(DeadLetterServicer(admin), server)
-
-
 def _next_page_token(ids: Sequence[str], limit: int, *scope: str) -> str:
     return encode_page_token(ids[-1] if len(ids) == limit else "", *scope)

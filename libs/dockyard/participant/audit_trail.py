@@ -7,30 +7,21 @@ needed.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Any
 
-import msgspec
 from sqlalchemy import text
 
 from dockyard.db.connection import Connection
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.participant.postgres_barrier import may_be_purged_sql
+from dockyard.participant.results import StoredResult
 
 ROWS_MAX = 100
-# Describe an operation that was rejected or is unfinished. Its label, such as "card charged", would read as a success.
+# Describe an operation that was rejected or is unfinished. Its label, such as "room reserved", would read as a success.
 OPERATION_NOUNS = {Operation.DO: "request", Operation.CONFIRM: "confirmation", Operation.UNDO: "compensation"}
 
 # The barrier rows of one transaction in claim order. It omits the rows that only block an action that never ran.
 SELECT_EFFECTS = text(
-    """
-    SELECT step, operation, mode, created_at, result FROM barrier
-     WHERE transaction_id = :transaction_id AND NOT (operation = 'do' AND inserted_by = 'undo')
-     ORDER BY created_at, step, operation LIMIT :limit
-    """
-)
-SELECT_MAY_BE_PURGED = text(f"SELECT {may_be_purged_sql(':transaction_id')}")
-# The rows of a prepared transaction are invisible until it commits, but `pg_prepared_xacts` shows that it exists.
-SELECT_PREPARED_AT = text("SELECT prepared FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database()")
-SELECT_ACTION_EFFECTS = text(
     """
     SELECT action, step, operation, mode, created_at, result FROM barrier
      WHERE transaction_id = :transaction_id AND NOT (operation = 'do' AND inserted_by = 'undo')
@@ -48,11 +39,12 @@ SELECT_PREPARED_STEPS = text(
                         WHERE (transaction_id, step, inserted_by) = (holds.transaction_id, holds.step, 'do'))
     """
 )
+SELECT_MAY_BE_PURGED = text(f"SELECT {may_be_purged_sql(':transaction_id')}")
 
 
 @dataclass(frozen=True, slots=True)
 class TrailEvent:
-    """One event in a service's audit trail of a distributed transaction, such as "stock held"."""
+    """One event in a service's audit trail of a distributed transaction, such as "room held"."""
 
     at: datetime
     description: str
@@ -62,7 +54,7 @@ class TrailEvent:
 
 @dataclass(frozen=True, slots=True)
 class HoldInterval:
-    """The period in which a distributed transaction reserved or locked a resource, such as stock.
+    """The period in which a distributed transaction reserved or locked a resource, such as a room.
 
     `until` is None while the resource is still held.
     """
@@ -74,7 +66,7 @@ class HoldInterval:
 
 @dataclass(frozen=True, slots=True)
 class ActiveEffect:
-    """An audit trail entry for an action, such as a charge, that may be in effect and has not been compensated.
+    """An audit trail entry for an action, such as a booking, that may be in effect and has not been compensated.
 
     `final` is false while the action is only reserved or prepared, or has no result yet.
     """
@@ -134,66 +126,35 @@ class ActionLabels:
 
 
 @dataclass(frozen=True, slots=True)
-class AuditTrailLabels:
-    """The human-readable descriptions that a service uses for one step in audit trails.
+class _Effect:
+    """One idempotency record, or one prepared transaction. `result` is None while the command is in progress."""
 
-    Attributes:
-        effects: The description of each (operation, mode). A missing mode falls back to `IMMEDIATE`.
-        holds: The description of the held resource, for each mode that holds one.
-    """
-
-    effects: Mapping[tuple[Operation, ExecutionMode], str]
-    holds: Mapping[ExecutionMode, str]
-
-
-class _StoredRejectionFields(msgspec.Struct):
-    """The error code and message of a command's stored result, for audit trails. Both are empty for a success."""
-
-    code: str = ""
-    message: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class _AuditTrailRow:
+    labels: ActionLabels
     step: str
     operation: Operation
     mode: ExecutionMode
     at: datetime
-    rejection: _StoredRejectionFields | None
-    has_result: bool
+    result: StoredResult | None
+
+    @property
+    def is_rejected(self) -> bool:
+        return self.result is not None and bool(self.result.code)
+
+    @property
+    def label(self) -> str:
+        labels, is_immediate = self.labels, self.mode is ExecutionMode.IMMEDIATE
+        match self.operation:
+            case Operation.DO if is_immediate:
+                return labels.done
+            case Operation.DO:
+                return labels.held if self.mode is ExecutionMode.RESERVE else labels.prepared
+            case Operation.CONFIRM:
+                return labels.confirmed
+            case _:
+                return labels.compensated if is_immediate else labels.cancelled or labels.compensated
 
 
 async def read_trail(
-    connection: Connection, transaction_id: str, labels: Mapping[str, AuditTrailLabels], gid: str = ""
-) -> AuditTrail:
-    """Read what a service did for one distributed transaction (its audit trail) from its idempotency records.
-
-    Args:
-        connection: A connection to the participant's database.
-        transaction_id: Selects the records to read.
-        labels: The descriptions, by step name. Other steps are omitted. A prepared transaction is attributed to the
-            first step.
-        gid: PostgreSQL's name for the transaction while it is prepared. If empty, prepared transactions are ignored.
-    """
-    rows = await connection.execute(SELECT_EFFECTS, {"transaction_id": transaction_id, "limit": ROWS_MAX})
-    effects = [_parse_effect(*row) for row in rows if row[0] in labels]
-    events = [_to_event(effect, labels[effect.step]) for effect in effects]
-    holds = [hold for effect in effects if (hold := _to_hold_interval(effect, effects, labels[effect.step]))]
-    active_effects = [
-        active for effect in effects if (active := _to_active_effect(effect, effects, labels[effect.step]))
-    ]
-    prepared_at = await connection.scalar(SELECT_PREPARED_AT, {"gid": gid}) if gid else None
-    if prepared_at is not None:
-        step, step_labels = next(iter(labels.items()))
-        events.append(TrailEvent(prepared_at, step_labels.effects[Operation.DO, ExecutionMode.PREPARE], step))
-        active_effects.append(ActiveEffect(step_labels.effects[Operation.DO, ExecutionMode.PREPARE], step, final=False))
-        holds.append(HoldInterval(step_labels.holds[ExecutionMode.PREPARE], prepared_at, None))
-    is_known = prepared_at is not None or any(effect.operation is Operation.DO for effect in effects)
-    purged = not is_known and bool(await connection.scalar(SELECT_MAY_BE_PURGED, {"transaction_id": transaction_id}))
-    return AuditTrail(sorted(events, key=lambda event: event.at), holds, active_effects, purged)
-
-
-async def read_action_trail(
     connection: Connection, transaction_id: str, labels: Mapping[str, ActionLabels], gid_prefix: str
 ) -> AuditTrail:
     """Read what a service did for one distributed transaction from its idempotency records.
@@ -205,83 +166,51 @@ async def read_action_trail(
         gid_prefix: The start of the names of the service's prepared transactions.
     """
     rows = [
-        *await connection.execute(SELECT_ACTION_EFFECTS, {"transaction_id": transaction_id, "limit": ROWS_MAX}),
+        *await connection.execute(SELECT_EFFECTS, {"transaction_id": transaction_id, "limit": ROWS_MAX}),
         *await connection.execute(SELECT_PREPARED_STEPS, {"transaction_id": transaction_id, "gid_prefix": gid_prefix}),
     ]
-    labelled = [(_parse_effect(*row), _expand(labels[action])) for action, *row in rows if action in labels]
-    effects = [effect for effect, _ in labelled]
-    events = [_to_event(effect, names) for effect, names in labelled]
-    holds = [hold for effect, names in labelled if (hold := _to_hold_interval(effect, effects, names))]
-    active_effects = [active for effect, names in labelled if (active := _to_active_effect(effect, effects, names))]
-    is_known = any(effect.operation is Operation.DO for effect in effects)
-    purged = not is_known and bool(await connection.scalar(SELECT_MAY_BE_PURGED, {"transaction_id": transaction_id}))
-    return AuditTrail(sorted(events, key=lambda event: event.at), holds, active_effects, purged)
-
-
-def _expand(labels: ActionLabels) -> AuditTrailLabels:
-    cancelled = labels.cancelled or labels.compensated
-    return AuditTrailLabels(
-        {
-            (Operation.DO, ExecutionMode.IMMEDIATE): labels.done,
-            (Operation.DO, ExecutionMode.RESERVE): labels.held,
-            (Operation.DO, ExecutionMode.PREPARE): labels.prepared,
-            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): labels.confirmed,
-            (Operation.UNDO, ExecutionMode.IMMEDIATE): labels.compensated,
-            (Operation.UNDO, ExecutionMode.RESERVE): cancelled,
-            (Operation.UNDO, ExecutionMode.PREPARE): cancelled,
-        },
-        {ExecutionMode.RESERVE: labels.while_held or labels.held, ExecutionMode.PREPARE: labels.while_prepared},
+    effects = [_parse_effect(labels[action], row) for action, *row in rows if action in labels]
+    actions = [effect for effect in effects if effect.operation is Operation.DO]
+    accepted = [action for action in actions if not action.is_rejected]
+    return AuditTrail(
+        events=sorted(map(_to_event, effects), key=lambda event: event.at),
+        holds=[_to_hold_interval(action, effects) for action in accepted if action.mode is not ExecutionMode.IMMEDIATE],
+        active_effects=[active for action in accepted if (active := _to_active_effect(action, effects))],
+        purged=not actions and bool(await connection.scalar(SELECT_MAY_BE_PURGED, {"transaction_id": transaction_id})),
     )
 
 
-def _parse_effect(step: str, operation: str, mode: str, at: datetime, result: bytes | None) -> _AuditTrailRow:
-    summary = msgspec.json.decode(result, type=_StoredRejectionFields) if result else _StoredRejectionFields()
-    rejection = summary if summary.code else None
-    return _AuditTrailRow(step, Operation(operation), ExecutionMode(mode), at, rejection, result is not None)
+def _parse_effect(labels: ActionLabels, row: Sequence[Any]) -> _Effect:
+    step, operation, mode, at, stored = row
+    result = None if stored is None else StoredResult.decode(stored)
+    return _Effect(labels, step, Operation(operation), ExecutionMode(mode), at, result)
 
 
-def _label(effect: _AuditTrailRow, labels: AuditTrailLabels) -> str:
-    return (
-        labels.effects.get((effect.operation, effect.mode)) or labels.effects[effect.operation, ExecutionMode.IMMEDIATE]
-    )
+def _to_event(effect: _Effect) -> TrailEvent:
+    noun = OPERATION_NOUNS[effect.operation]
+    if effect.result is None:
+        return TrailEvent(effect.at, f"{noun} in progress", effect.step)
+    if effect.is_rejected:
+        return TrailEvent(effect.at, f"{noun} rejected: {effect.result.code}", effect.step, effect.result.message)
+    return TrailEvent(effect.at, effect.label, effect.step)
 
 
-def _to_event(effect: _AuditTrailRow, labels: AuditTrailLabels) -> TrailEvent:
-    noun, rejection = OPERATION_NOUNS[effect.operation], effect.rejection
-    if rejection is not None:
-        return TrailEvent(effect.at, f"{noun} rejected: {rejection.code}", effect.step, rejection.message)
-    return TrailEvent(effect.at, _label(effect, labels) if effect.has_result else f"{noun} in progress", effect.step)
-
-
-def _to_active_effect(
-    effect: _AuditTrailRow, effects: Sequence[_AuditTrailRow], labels: AuditTrailLabels
-) -> ActiveEffect | None:
-    """Convert an audit trail row to an `ActiveEffect` if it records an action that is still in effect.
-
-    Returns None for a confirm or a compensation, and for an action that was rejected or compensated. A compensation
-    that has no result yet leaves the action in effect.
-    """
-    if effect.operation is not Operation.DO or effect.rejection is not None:
-        return None
+def _to_active_effect(action: _Effect, effects: Sequence[_Effect]) -> ActiveEffect | None:
+    """Describe an action that was not rejected, or return None if its compensation has succeeded."""
     completed = {
         other.operation
         for other in effects
-        if other.step == effect.step and other.has_result and other.rejection is None
+        if other.step == action.step and other.result is not None and not other.is_rejected
     }
     if Operation.UNDO in completed:
         return None
-    final = effect.mode is ExecutionMode.IMMEDIATE or Operation.CONFIRM in completed
-    return ActiveEffect(_label(effect, labels), effect.step, final and effect.has_result)
+    final = action.mode is ExecutionMode.IMMEDIATE or Operation.CONFIRM in completed
+    return ActiveEffect(action.label, action.step, final and action.result is not None)
 
 
-def _to_hold_interval(
-    effect: _AuditTrailRow, effects: Sequence[_AuditTrailRow], labels: AuditTrailLabels
-) -> HoldInterval | None:
-    """Return the period in which an action kept a resource reserved or locked, until confirmed or compensated.
-
-    Returns None unless the audit trail row is a reserved or prepared action that was not rejected.
-    """
-    if effect.operation is not Operation.DO or effect.mode is ExecutionMode.IMMEDIATE or effect.rejection is not None:
-        return None
-    end_times = [other.at for other in effects if other.step == effect.step and other.operation is not Operation.DO]
-    return HoldInterval(labels.holds[effect.mode], effect.at, min(end_times, default=None))
+def _to_hold_interval(action: _Effect, effects: Sequence[_Effect]) -> HoldInterval:
+    """Return the period from a try or a prepare to its confirm or compensation."""
+    labels = action.labels
+    description = labels.while_prepared if action.mode is ExecutionMode.PREPARE else labels.while_held or labels.held
+    end_times = [other.at for other in effects if other.step == action.step and other.operation is not Operation.DO]
+    return HoldInterval(description, action.at, min(end_times, default=None))

@@ -11,11 +11,14 @@ Rows of transactions that ended long ago are purged. No new action starts for a 
 for it relies on the service's own records. See docs/patterns.md and docs/guarantees.md.
 """
 
+import hashlib
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Protocol
 
 import msgspec
+
+from dockyard.validation import KEYWORD, TRANSACTION_ID
 
 
 class Operation(StrEnum):
@@ -164,6 +167,19 @@ class IdempotencyBarrier(Protocol):
     async def release(self, keys: Sequence[BarrierKey]) -> None:
         """Delete the newly recorded idempotency keys of commands that were not applied, so that a retry can run."""
         ...
+
+
+def build_claim_request(
+    key: BarrierKey, payload: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE
+) -> BarrierClaimRequest:
+    """Build the request that records a command's idempotency key, with the SHA-256 hash of its payload.
+
+    Raises:
+        InvalidRequestError: If the transaction id or the step is malformed.
+    """
+    TRANSACTION_ID.check("transaction_id", key.transaction_id)
+    KEYWORD.check("step", key.step)
+    return BarrierClaimRequest(key, hashlib.sha256(payload).digest(), mode=mode)
 
 
 def do_key(key: BarrierKey) -> BarrierKey:

@@ -104,4 +104,4 @@ def step_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
 def _timeout_ms(context: ServiceContext, command: ActionCommand) -> int:
     if command.mode is ExecutionMode.PREPARE:
         return round(context.settings.prepared_tx_resolve_after_seconds * 1000)
-    return command.hold_timeout_ms or round(context.settings.hold_lease_seconds * 1000)
+    return command.hold_timeout_ms or round(context.settings.hold_timeout_seconds * 1000)

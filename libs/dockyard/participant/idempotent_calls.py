@@ -7,8 +7,13 @@ from typing import Any, Generic, TypeVar
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import RequestInProgressError
-from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, KeyReusedVerdict, Operation
-from dockyard.participant.commands import build_claim_request
+from dockyard.participant.barrier import (
+    BarrierClaimRequest,
+    BarrierKey,
+    KeyReusedVerdict,
+    Operation,
+    build_claim_request,
+)
 from dockyard.participant.handler_calls import call_handlers
 from dockyard.participant.results import (
     NO_EFFECT,

@@ -44,7 +44,6 @@ class TwoPhasePrepareManager(Generic[C, R]):
         prepared: The service's prepared transactions.
         name: The service's name, used in metrics.
         work: Applies a command and returns its vote.
-        replay_result: Builds the result of a command that an earlier attempt has already prepared.
         get_transaction_id: Returns a command's transaction id.
         in_flight_max: The maximum number of concurrent prepares that do not wait for locks. Half as many more may wait
             for locks.
@@ -56,18 +55,16 @@ class TwoPhasePrepareManager(Generic[C, R]):
         prepared: PreparedTransactionStore,
         name: str,
         work: PrepareWork[C, R],
-        replay_result: Callable[[C], R],
         get_transaction_id: Callable[[C], str],
         in_flight_max: int,
         monotonic: Callable[[], float] = MONOTONIC,
     ) -> None:
         self._prepared = prepared
         self._work = work
-        self._replay_result = replay_result
         self._get_transaction_id = get_transaction_id
         self._monotonic = monotonic
         self._running: dict[str, asyncio.Future[None]] = {}
-        self._batcher: Batcher[_PrepareRequest[C], R] = Batcher(
+        self._batcher: Batcher[_PrepareRequest[C], R | None] = Batcher(
             f"{name} prepares",
             partial(self._prepare_each, wait_for_locks=False),
             batch_size_max=1,
@@ -80,10 +77,10 @@ class TwoPhasePrepareManager(Generic[C, R]):
             monotonic=monotonic,
         )
 
-    async def prepare(self, command: C, deadline_at: float = math.inf) -> R:
+    async def prepare(self, command: C, deadline_at: float = math.inf) -> R | None:
         """Apply a command in a prepared transaction (phase one of two-phase commit), and return its result.
 
-        Returning is a vote to commit.
+        Returning is a vote to commit. The result is None if an earlier attempt has prepared the transaction.
 
         Raises:
             RejectedError: If the command is rejected, which is a vote to abort.
@@ -91,10 +88,6 @@ class TwoPhasePrepareManager(Generic[C, R]):
             InDoubtError: If the transaction may have been prepared. It is safe to retry.
         """
         return await self._batcher.submit(_PrepareRequest(command, deadline_at), deadline=deadline_at)
-
-    async def require_support(self) -> None:
-        """Raise `RejectedError` if the PostgreSQL server does not allow prepared transactions."""
-        await self._prepared.require_support()
 
     async def commit(self, transaction_id: str) -> bool:
         """Commit a prepared transaction (two-phase commit). Return False if none is prepared under `transaction_id`.
@@ -125,14 +118,14 @@ class TwoPhasePrepareManager(Generic[C, R]):
 
     async def _prepare_each(
         self, requests: Sequence[_PrepareRequest[C]], *, wait_for_locks: bool
-    ) -> Sequence[R | DockyardError]:
+    ) -> Sequence[R | DockyardError | None]:
         return [await self._prepare(request, wait_for_locks) for request in requests]
 
-    async def _prepare(self, request: _PrepareRequest[C], wait_for_locks: bool) -> R | DockyardError:
+    async def _prepare(self, request: _PrepareRequest[C], wait_for_locks: bool) -> R | DockyardError | None:
         transaction_id = self._get_transaction_id(request.command)
         finished = self._running[transaction_id] = asyncio.get_running_loop().create_future()
         try:
-            result = await self._prepared.prepare(
+            return await self._prepared.prepare(
                 transaction_id,
                 lambda connection: self._vote(connection, request, wait_for_locks),
                 self._lock_timeout_ms(request) if wait_for_locks else SHORT_LOCK_TIMEOUT_MS,
@@ -140,7 +133,6 @@ class TwoPhasePrepareManager(Generic[C, R]):
         finally:
             del self._running[transaction_id]
             finished.set_result(None)
-        return self._replay_result(request.command) if result is None else result
 
     async def _vote(
         self, connection: Connection, request: _PrepareRequest[C], wait_for_locks: bool

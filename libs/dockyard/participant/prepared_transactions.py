@@ -6,7 +6,7 @@ transaction without a recorded commit decision is rolled back (Mohan, Lindsay an
 the R* Distributed Database Management System", 1986). See docs/coordination.md and ADR 10.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from asyncpg import ObjectNotInPrerequisiteStateError, PostgresError
@@ -37,14 +37,6 @@ BEGIN_PREPARE = text(
     """
     SELECT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database()),
            set_config('lock_timeout', :lock_timeout_ms, true)
-    """
-)
-# Lists this service's prepared transactions, oldest first, and whether each is older than `seconds`.
-SELECT_OLDEST = text(
-    """
-    SELECT gid, prepared < now() - make_interval(secs => :seconds) FROM pg_prepared_xacts
-     WHERE database = current_database() AND starts_with(gid, :prefix)
-     ORDER BY prepared LIMIT :limit
     """
 )
 
@@ -138,13 +130,6 @@ class PreparedTransactionStore:
         After `UnavailableError` or `InDoubtError` it is safe to retry.
         """
         return await self._finish("ROLLBACK PREPARED", transaction_id)
-
-    async def list_overdue(self, older_than_seconds: float, limit: int) -> Sequence[str]:
-        """Return the ids of transactions that were prepared more than `older_than_seconds` ago, oldest first."""
-        params = {"prefix": self._prefix, "seconds": older_than_seconds, "limit": limit}
-        async with self._database.read() as connection:
-            prepared = await connection.execute(SELECT_OLDEST, params)
-        return [gid.removeprefix(self._prefix) for gid, is_overdue in prepared if is_overdue]
 
     async def _finish(self, statement: str, transaction_id: str) -> bool:
         try:

@@ -1,29 +1,22 @@
-"""Retention of the idempotency barrier: purging old idempotency keys and the rows of finished orders.
+"""Retention of the idempotency barrier: purging old idempotency keys and the records of ended transactions.
 
-An order's rows are purged only after the coordinator confirms that it has finished, however old it is. A watermark
+A transaction's records are purged only after its coordinator reports that it has ended, however old it is. A watermark
 records the range of ids that may have been purged. The barrier rejects a late action in that range, such as one from a
 coordinator that was down for months or a message restored from a backup. See docs/data-retention.md and ADR 26.
 """
 
 from collections.abc import AsyncGenerator, Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.batch_sql import text_arrays
-from dockyard.db.database import Database
 from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps, PurgeTask
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.participant.coordinators import CoordinatorDirectory
-from dockyard.participant.transaction_outcome import FinishedTransactionLookup
-from dockyard.runtime.clock import Clock
 from dockyard.runtime.ids import min_id_at
 
-# Order ids start with this prefix and a timestamp. Transactions with other ids have no coordinator to ask, so
-# their rows are never purged.
-ORDER_ID_PREFIX = "ord"
 EPOCH = datetime.fromtimestamp(0, UTC)
 
 # Extends the range of ids in which a missing row may have been purged. The watermark never moves back.
@@ -31,14 +24,6 @@ ADVANCE_WATERMARK = text(
     """
     INSERT INTO barrier_purge_watermark (after, upto) VALUES (:after, :upto)
     ON CONFLICT (after) DO UPDATE SET upto = greatest(barrier_purge_watermark.upto, excluded.upto)
-    """
-)
-# Lists the transactions in an id range that have no barrier row newer than the retention period.
-SELECT_OLD_TRANSACTIONS = text(
-    """
-    SELECT transaction_id FROM barrier WHERE transaction_id > :after AND transaction_id < :before
-     GROUP BY transaction_id HAVING max(created_at) < now() - make_interval(secs => :seconds)
-     ORDER BY transaction_id LIMIT :limit
     """
 )
 # Skips rows that are recent, that an unfinished external call needs, or that another database transaction has locked.
@@ -74,25 +59,38 @@ SELECT_OLD_COORDINATED = text(
      ORDER BY transaction_id LIMIT :limit
     """
 )
-# An action without a transaction id uses its idempotency key as one. If it took effect, the key is retained, because
-# the action can still be compensated under that id.
-KEY_HAS_NO_EFFECT = """
-    NOT EXISTS (
-        SELECT FROM barrier AS done
-         WHERE done.transaction_id = barrier.transaction_id AND done.operation = 'do' AND done.inserted_by = 'do'
-           AND CASE WHEN done.action <> '' THEN convert_from(done.result, 'UTF8')::json ->> 'code' IS NULL END)
-"""
+# Scans the next old keys after `:after`, and returns the number deleted and the age that the scan has reached.
+#
+# An action without a transaction id uses its idempotency key as one. Unless it was rejected, the key is retained,
+# because the action can still be compensated under that id. A stored rejection starts with its code. It is not parsed,
+# since PostgreSQL's JSON parser fails on a NUL character in the message.
+DELETE_OLD_KEYS = text(
+    """
+    WITH scanned AS (
+        SELECT transaction_id, step, operation, created_at FROM barrier
+         WHERE transaction_id LIKE 'key:%' AND created_at > :after
+           AND created_at < now() - make_interval(secs => :seconds)
+         ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
+    ), old AS (
+        SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
+         WHERE NOT EXISTS (
+               SELECT FROM barrier AS done
+                WHERE done.transaction_id = barrier.transaction_id AND done.inserted_by = 'do' AND done.action <> ''
+                  AND position('{"code"'::bytea IN done.result) IS DISTINCT FROM 1)
+           FOR UPDATE OF barrier SKIP LOCKED
+    ), deleted AS (
+        DELETE FROM barrier USING old
+         WHERE (barrier.transaction_id, barrier.step, barrier.operation)
+             = (old.transaction_id, old.step, old.operation)
+    )
+    SELECT (SELECT count(*) FROM old), (SELECT max(created_at) FROM scanned)
+    """
+)
 
 
 def start_key_purge(context: ServiceContext) -> PurgeTask:
     """Add the task that deletes clients' idempotency keys after the retention period. Call it with `context.get`."""
-    return _start(context, "idempotency keys", key_purge_steps(context))
-
-
-def key_purge_steps(context: ServiceContext) -> PurgeSteps:
-    """Create the purge job for clients' idempotency keys."""
-    days = context.settings.idempotency_key_retention_days
-    return idempotency_key_purge(context.database, days, KEY_HAS_NO_EFFECT, scan_once=True)
+    return _start(context, "idempotency keys", KeyPurge(context).steps)
 
 
 def start_transaction_purge(context: ServiceContext) -> PurgeTask:
@@ -104,6 +102,25 @@ def _start(context: ServiceContext, kind: str, steps: PurgeSteps) -> PurgeTask:
     task = PurgeTask(kind, steps, context.clock, context.settings.purge_interval_seconds)
     context.add_task(task.run)
     return task
+
+
+class KeyPurge:
+    """The purge of clients' idempotency keys. Each run resumes where the last stopped, past the retained keys."""
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._database = context.database
+        self._seconds = context.settings.idempotency_key_retention_days * SECONDS_PER_DAY
+        self._scanned_until = EPOCH
+
+    async def steps(self) -> AsyncGenerator[int, None]:
+        """Delete the keys in batches, and yield the number of records in each."""
+        after: datetime | None = self._scanned_until
+        while after is not None:
+            self._scanned_until = after
+            values = {"after": after, "seconds": self._seconds, "limit": BATCH_SIZE_MAX}
+            async with self._database.transaction() as connection:
+                count, after = (await connection.execute(DELETE_OLD_KEYS, values)).one()
+            yield count
 
 
 class TransactionPurge:
@@ -177,84 +194,3 @@ class TransactionPurge:
             await connection.execute(
                 DELETE_BARRIER_ROWS, {"transaction_ids": transaction_ids, "seconds": self._seconds}
             )
-
-
-def idempotency_key_purge(
-    database: Database, retention_days: float, purgeable_condition: str, *, scan_once: bool = False
-) -> PurgeSteps:
-    """Create the purge job that deletes clients' idempotency keys after the retention period.
-
-    Args:
-        database: The database with the `barrier` table.
-        retention_days: The minimum age of a key to delete.
-        purgeable_condition: An SQL condition on a `barrier` row. Only matching keys are deleted.
-        scan_once: If true, each run continues where the last one stopped, and does not check retained keys again. Use
-            it if a key that fails the condition will always fail it.
-    """
-    purge_query = text(
-        f"""
-        WITH scanned AS (
-            SELECT transaction_id, step, operation, created_at FROM barrier
-             WHERE transaction_id LIKE 'key:%' AND created_at > :after
-               AND created_at < now() - make_interval(secs => :seconds)
-             ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
-        ), old AS (
-            SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
-             WHERE {purgeable_condition}
-               FOR UPDATE OF barrier SKIP LOCKED
-        ), deleted AS (
-            DELETE FROM barrier USING old
-             WHERE (barrier.transaction_id, barrier.step, barrier.operation)
-                 = (old.transaction_id, old.step, old.operation)
-        )
-        SELECT (SELECT count(*) FROM old), (SELECT max(created_at) FROM scanned)
-        """  # noqa: S608  # Only a constant of the service is interpolated.
-    )
-    params: dict[str, Any] = {"seconds": retention_days * SECONDS_PER_DAY, "limit": BATCH_SIZE_MAX}
-    resume_from = EPOCH
-
-    async def steps() -> AsyncGenerator[int, None]:
-        nonlocal resume_from
-        after: datetime | None = resume_from
-        while after is not None:
-            resume_from = after if scan_once else EPOCH
-            async with database.transaction() as connection:
-                count, after = (await connection.execute(purge_query, {**params, "after": after})).one()
-            yield count
-
-    return steps
-
-
-def barrier_purge(
-    database: Database, coordinator: FinishedTransactionLookup, retention_days: float, clock: Clock
-) -> PurgeSteps:
-    """Create the purge job that deletes the idempotency records of finished orders after the retention period.
-
-    The job asks the coordinator which orders have finished. Before it deletes their records, it advances the purge
-    watermark (the highest purged id), so that late commands for those orders are rejected.
-    """
-    seconds = retention_days * SECONDS_PER_DAY
-
-    async def steps() -> AsyncGenerator[int, None]:
-        first, before = (
-            min_id_at(ORDER_ID_PREFIX, 0),
-            min_id_at(ORDER_ID_PREFIX, clock.unix_ms() - round(seconds * 1000)),
-        )
-        after, row_count = first, BATCH_SIZE_MAX
-        while row_count == BATCH_SIZE_MAX:
-            params = {"after": after, "before": before, "seconds": seconds, "limit": BATCH_SIZE_MAX}
-            async with database.read() as connection:
-                old_ids = (await connection.execute(SELECT_OLD_TRANSACTIONS, params)).column()
-            row_count, after = len(old_ids), max(old_ids, default=after)
-            ended_ids = await coordinator.list_ended(old_ids) if old_ids else ()
-            if ended_ids:
-                # Commit the watermark first, so that no command can see a missing row without the watermark.
-                async with database.transaction() as connection:
-                    await connection.execute(ADVANCE_WATERMARK, {"after": first, "upto": max(ended_ids)})
-                async with database.transaction() as connection:
-                    await connection.execute(
-                        DELETE_BARRIER_ROWS, {"transaction_ids": list(ended_ids), "seconds": seconds}
-                    )
-            yield len(ended_ids)
-
-    return steps

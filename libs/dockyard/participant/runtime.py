@@ -9,7 +9,7 @@ from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMo
 from dockyard.errors import InvalidRequestError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.audit_trail import AuditTrail, read_action_trail
+from dockyard.participant.audit_trail import AuditTrail, read_trail
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.coordinators import Coordinator, CoordinatorDirectory
 from dockyard.participant.hold_resolution import HoldResolution
@@ -84,7 +84,7 @@ class ParticipantRuntime:
         """Return what this service did for a distributed transaction. The trail of an unknown id is empty."""
         labels = {name: registered.labels for name, registered in self._actions.items()}
         async with self.context.database.read() as connection:
-            return await read_action_trail(connection, transaction_id, labels, gid_prefix(self.context.name))
+            return await read_trail(connection, transaction_id, labels, gid_prefix(self.context.name))
 
     def _get(self, name: str) -> "RegisteredAction[Any, Any]":
         if name not in self._actions:

@@ -41,11 +41,10 @@ class TwoPhaseResource:
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
         self.store = PreparedTransactionStore(context.database, context.name, context.short_lock_database)
-        self._manager: TwoPhasePrepareManager[_Prepare, Outcome | None] = TwoPhasePrepareManager(
+        self._manager: TwoPhasePrepareManager[_Prepare, Outcome] = TwoPhasePrepareManager(
             self.store,
             context.name,
             self._vote,
-            lambda _: None,
             lambda prepare: _prepared_name(prepare.command),
             in_flight_max=max(1, context.settings.database_pool_size // 2),
         )

@@ -225,7 +225,7 @@ class ServiceSettings(DatabaseSettings):
     purge_interval_seconds: float = Field(
         default=60, gt=0, le=86_400, description="Interval between purges of expired records."
     )
-    hold_lease_seconds: float = Field(
+    hold_timeout_seconds: float = Field(
         default=60,
         gt=0,
         le=86_400,

@@ -123,7 +123,7 @@ class ServiceDefinition(Generic[S]):
 def load_definition(package: str) -> ServiceDefinition[Any]:
     """Import the module `main` of a package, and return the definition of the service that it declares."""
     module = import_module(f"{package}.main")
-    definition: ServiceDefinition[Any] = module.service.process if hasattr(module, "service") else module.PROCESS
+    definition: ServiceDefinition[Any] = module.service.process
     return definition
 
 

@@ -63,7 +63,7 @@ async def migrate_all(
 def find_migrations(system: System, name: str) -> Path | None:
     """Import a service and return the directory of its migrations, if it has any."""
     main = system.import_module(f"{system.services[name].package}.main")
-    directory: Path | None = (getattr(main, "PROCESS", None) or main.service).migrations
+    directory: Path | None = main.service.migrations
     return directory
 
 

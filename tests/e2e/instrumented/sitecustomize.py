@@ -10,17 +10,23 @@ import httpx
 from opentelemetry import trace
 from opentelemetry.instrumentation.httpx import HTTPXClientInstrumentor
 
-from dockyard.participant.idempotent_batch_handler import IdempotentBatchHandler
+from dockyard import Service
 
 HTTPXClientInstrumentor().instrument()
-_execute = IdempotentBatchHandler.execute_no_wait
+_declare_action = Service.action
 
 
-async def execute_with_a_span(self: Any, commands: Any) -> Any:
-    with trace.get_tracer("application").start_as_current_span("check the address"):
-        async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
-            await client.get(f"http://127.0.0.1:{os.environ['DOCKYARD_SHIPPING_HTTP_PORT']}/v1/carriers")
-    return await _execute(self, commands)
+def declare_traced_action(service: Service, action: Any, **options: Any) -> Any:
+    def decorate(handler: Any) -> Any:
+        async def traced(tx: Any, request: Any) -> Any:
+            with trace.get_tracer("application").start_as_current_span("check the address"):
+                async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
+                    await client.get(f"http://127.0.0.1:{os.environ['DOCKYARD_SHIPPING_HTTP_PORT']}/v1/carriers")
+            return await handler(tx, request)
+
+        return _declare_action(service, action, **options)(traced)
+
+    return decorate
 
 
-IdempotentBatchHandler.execute_no_wait = execute_with_a_span  # type: ignore[method-assign]
+Service.action = declare_traced_action  # type: ignore[method-assign, assignment]

@@ -13,7 +13,6 @@ from typing import Any
 import grpc
 
 from dockyard import Action
-from dockyard.choreography.event_mapping import EVENT_TYPE_PREFIX
 from dockyard.errors import RequestInProgressError
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.runtime.clock import IdGenerator, SystemClock
@@ -257,7 +256,7 @@ def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service
     """Wait until an order cannot progress further without the stopped service, or is abandoned in naive mode."""
     if coordination == "choreographed":
         pending_event = (
-            EVENT_TYPE_PREFIX
+            "shop.events.v1."
             + {"inventory": "OrderPlaced", "payment": "StockDeducted", "shipping": "PaymentCharged"}[service]
         )
         is_published = wait_until(
@@ -292,7 +291,7 @@ def hold_expires(harness: CoordinationHarness, coordination: str) -> None:
     if coordination in {"tcc", "twophase"}:
         harness.restart(
             "inventory",
-            hold_lease_seconds="0.2",
+            hold_timeout_seconds="0.2",
             prepared_tx_resolve_after_seconds="0.2",
             hold_resolve_interval_seconds="0.1",
         )

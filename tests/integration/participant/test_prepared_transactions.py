@@ -77,7 +77,7 @@ async def test_no_vote_commits_immediately(database: Database, prepared: Prepare
 async def test_failed_work_is_rolled_back(database: Database, prepared: PreparedTransactionStore) -> None:
     async def reject(connection: Connection) -> tuple[str, bool]:
         await write(connection, "lamp")
-        raise RejectedError("out of stock")
+        raise RejectedError("no rooms")
 
     with pytest.raises(RejectedError):
         await prepared.prepare("o1", reject)
@@ -101,14 +101,6 @@ async def test_prepare_blocked_by_a_prepared_transaction_is_retriable(prepared: 
     await prepared.roll_back("o1")
     assert await prepared.prepare("o2", lambda connection: write(connection, "lamp")) == "lamp"
     await prepared.roll_back("o2")
-
-
-async def test_overdue_prepared_transactions_are_listed(database: Database, prepared: PreparedTransactionStore) -> None:
-    await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
-    assert await prepared.list_overdue(0.0, 10) == ["o1"]
-    assert await prepared.list_overdue(60.0, 10) == []
-    assert await PreparedTransactionStore(database, "another").list_overdue(0.0, 10) == []
-    await prepared.roll_back("o1")
 
 
 @pytest_asyncio.fixture
@@ -152,7 +144,7 @@ class PrepareManagerHarness:
         self.timed_out: list[str] = []
         self._database = database
         self.prepare_manager: TwoPhasePrepareManager[str, str] = TwoPhasePrepareManager(
-            prepared, "votes", self._vote, lambda _: "already prepared", str, 1, self.clock.monotonic
+            prepared, "votes", self._vote, str, 1, self.clock.monotonic
         )
 
     async def _vote(self, connection: Connection, name: str, wait_for_locks: bool) -> tuple[str | DockyardError, bool]:
@@ -191,7 +183,7 @@ async def test_lock_waiters_do_not_block_the_holder_or_other_rows(harness: Prepa
         waiting = [group.create_task(prepare_manager.prepare(name)) for name in ("a2", "a3")]
         await until(harness.has_lock_waiter)
         # A retry of the prepare that holds the row, as after a lost response.
-        assert await prepare_manager.prepare("a1") == "already prepared"
+        assert await prepare_manager.prepare("a1") is None
         assert await prepare_manager.prepare("b1") == "yes"
         assert not harness.timed_out, "these prepares must not have to wait for a lock waiter to time out"
         for name in ("a1", "a2", "a3"):

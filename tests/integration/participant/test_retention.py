@@ -9,7 +9,7 @@ import pytest
 from dockyard import UnavailableError
 from dockyard.db.purge import BATCH_SIZE_MAX
 from dockyard.participant.barrier import ExecutionMode, Operation
-from dockyard.participant.retention import TransactionPurge, key_purge_steps, start_key_purge, start_transaction_purge
+from dockyard.participant.retention import KeyPurge, TransactionPurge, start_key_purge, start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.runtime.clock import SystemClock
@@ -217,7 +217,7 @@ async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(hotels:
         )
     await reserve.undo("key:never")
     await age(hotels, 8)
-    steps = key_purge_steps(hotels.context)
+    steps = KeyPurge(hotels.context).steps
 
     assert len([count async for count in steps()]) > 1
     assert await stored_ids(hotels) == {"key:done"}

@@ -42,9 +42,7 @@ def database() -> GatedFakeTwoPhaseDatabase:
 
 @pytest.fixture
 def prepare_manager(database: GatedFakeTwoPhaseDatabase) -> TwoPhasePrepareManager[str, str]:
-    return TwoPhasePrepareManager(
-        cast(PreparedTransactionStore, database), "test", unused_work, str, str, in_flight_max=1
-    )
+    return TwoPhasePrepareManager(cast(PreparedTransactionStore, database), "test", unused_work, str, in_flight_max=1)
 
 
 async def test_rollback_waits_for_a_running_prepare(
