@@ -208,17 +208,18 @@ async def test_old_keys_are_purged_unless_an_action_can_be_compensated_by_them(h
 
 
 async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(hotels: RunningService) -> None:
-    await reserve(Rooms(), key="done")
     for _ in range(3):  # The rows of each insert share one timestamp.
         await hotels.rows(
-            "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by)"
-            " SELECT 'key:done', gen_random_uuid()::text, 'do', '', 'do' FROM generate_series(1, $1::int)",
+            "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by, action, result)"
+            " SELECT 'key:' || gen_random_uuid(), 'reserve', 'do', '', 'do', 'reserve', '{}'"
+            "   FROM generate_series(1, $1::int)",
             BATCH_SIZE_MAX,
         )
+    retained = await stored_ids(hotels)
     await reserve.undo("key:never")
     await age(hotels, 8)
     steps = KeyPurge(hotels.context).steps
 
     assert len([count async for count in steps()]) > 1
-    assert await stored_ids(hotels) == {"key:done"}
+    assert await stored_ids(hotels) == retained
     assert [count async for count in steps()] == [0]
