@@ -21,6 +21,8 @@ __all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
 NO_VALUES: Values = MappingProxyType({})
 # How often a listening connection checks that the server is still reachable.
 LISTEN_PING_INTERVAL_SECONDS = 30.0
+# These are not planned, so they need no change of the planner settings.
+SAVEPOINT_COMMANDS = ("SAVEPOINT ", "RELEASE SAVEPOINT ", "ROLLBACK TO SAVEPOINT ")
 
 
 class Connection:
@@ -39,7 +41,7 @@ class Connection:
         self._on_stale = on_stale
         self._transaction: AsyncTransaction | None = None
         self._session: AsyncSession | None = None
-        self._is_planner_tuned = False
+        self._is_planner_tuned: bool | None = False  # None if unknown.
         self._has_failed = False
         self._prepare_as = ""
 
@@ -55,7 +57,7 @@ class Connection:
         if self._session is None:
             self._session = AsyncSession(self._pooled, expire_on_commit=False, join_transaction_mode="rollback_only")
             event.listen(self._pooled.sync_connection, "before_cursor_execute", self._restore_planner)
-            event.listen(self._pooled.sync_connection, "rollback_savepoint", self._note_planner_restored)
+            event.listen(self._pooled.sync_connection, "rollback_savepoint", self._forget_planner_settings)
         return self._session
 
     async def execute(self, statement: TextClause, values: Values = NO_VALUES) -> Rows:
@@ -176,20 +178,21 @@ class Connection:
         await self._flush()
         metrics.DATABASE_STATEMENTS.inc()
         if self._transaction is not None and not self._is_planner_tuned:
+            self._is_planner_tuned = False  # Nothing needs to be restored before this statement.
             # As the first statement that SQLAlchemy sees, this also makes it send BEGIN.
             with self._using_driver():
                 await self._pooled.exec_driver_sql(fixed.TUNE_PLANNER)
             self._is_planner_tuned = True
 
-    def _restore_planner(self, connection: Any, *_: object) -> None:
+    def _restore_planner(self, connection: Any, _cursor: object, statement: str, *_: object) -> None:
         """Restore the server's default query planner settings before the ORM session runs a statement."""
-        if self._is_planner_tuned:
+        if self._is_planner_tuned is not False and not statement.startswith(SAVEPOINT_COMMANDS):
             self._is_planner_tuned = False
             connection.exec_driver_sql(fixed.RESTORE_PLANNER)
 
-    def _note_planner_restored(self, *_: object) -> None:
-        """Record that rolling back to a savepoint has restored the default query planner settings."""
-        self._is_planner_tuned = False
+    def _forget_planner_settings(self, *_: object) -> None:
+        """Record that rolling back to a savepoint has brought back the query planner settings of that time."""
+        self._is_planner_tuned = None
 
 
 def quote_literal(text: str) -> str:

@@ -25,6 +25,7 @@ PLANNER = text(
     " current_setting('enable_mergejoin'), current_setting('plan_cache_mode')"
 )
 DEFAULT_PLANNER = ("on", "on", "on", "auto")
+TUNED_PLANNER = ("off", "off", "off", "force_generic_plan")
 
 
 class OrmBase(DeclarativeBase):
@@ -118,11 +119,29 @@ async def test_a_savepoint_undoes_only_its_block(database: Database, use_session
 async def test_planner_settings_apply_only_to_fixed_statements(database: Database) -> None:
     async with database.transaction() as connection:
         for _ in range(2):
-            assert tuple((await connection.execute(PLANNER)).one()) == ("off", "off", "off", "force_generic_plan")
+            assert tuple((await connection.execute(PLANNER)).one()) == TUNED_PLANNER
             assert (await connection.session.execute(PLANNER)).one() == DEFAULT_PLANNER
         await connection.execute(IDS)
     async with AsyncSession(database.engine) as report:
         assert (await report.execute(PLANNER)).one() == DEFAULT_PLANNER
+
+
+@pytest.mark.parametrize("is_session_before", [False, True])
+@pytest.mark.parametrize("is_session_after", [False, True])
+async def test_planner_settings_are_correct_after_a_rollback_to_a_savepoint(
+    database: Database, is_session_before: bool, is_session_after: bool
+) -> None:
+    async with database.transaction() as connection:
+
+        async def read_settings(use_session: bool) -> tuple[str, ...]:
+            return tuple((await (connection.session.execute if use_session else connection.execute)(PLANNER)).one())
+
+        await read_settings(is_session_before)
+        with suppress(LookupError):
+            async with connection.savepoint():
+                await read_settings(not is_session_before)
+                raise LookupError
+        assert await read_settings(is_session_after) == (DEFAULT_PLANNER if is_session_after else TUNED_PLANNER)
 
 
 async def test_a_connection_lost_under_the_session_is_unavailable(database: Database) -> None:
