@@ -242,7 +242,7 @@ bench-replicas: $(STAMP) ## Compare the cost per order with one and with three r
 	$(BIN)/python -m tests.ab_benchmark replicas $(ARGS)
 
 .PHONY: bench-peers
-bench-peers: $(STAMP) ## Measure the same checkout on Dockyard, Restate and DBOS; needs npm
+bench-peers: $(STAMP) ## Measure the same four-step saga on Dockyard, Restate and DBOS; needs npm
 	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(PEERS) && $(BIN)/python -m tests.workflow_engine_benchmark $(ARGS); \
 	else echo "bench-peers skipped: install npm, which is needed to get the Restate server."; fi
 

@@ -1,125 +1,111 @@
-"""A benchmark of the same checkout on Dockyard, Restate, DBOS and a hand-written saga (`make bench-peers`).
+"""A benchmark of the same four-step saga on Dockyard, Restate and DBOS (`make bench-peers`).
 
-The other engines run four SQL steps against the same PostgreSQL, with no payment provider, event store, outbox or read
-model. Each round measures the engines in random order. The result is printed as a Markdown table.
+Each round measures every engine at each load, in alternating order. Progress goes to stderr, and a Markdown table to
+stdout. The benchmark fails if a response or an effect in the databases is wrong. See docs/performance.md.
 """
 
 import argparse
+import json
+import secrets
 import sys
-from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack
-from functools import partial
-from statistics import median
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import asdict
+from pathlib import Path
 
 import uvloop
 
-from dockyard.runtime.clock import SystemClock, random_fraction
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.local.temp_platform import temporary_platform
-from dockyard_cli.options_and_output import print_stderr
-from shop.cli.bench import build_target
-from shop.load import sql_baseline
-from shop.load.benchmark import POSTGRES, WARM_UP_SECONDS, BenchmarkRunner
+from dockyard.db import connect
+from dockyard_cli import print_stderr
+from dockyard_cli.local.database_provisioning import DatabaseSpec, provision_databases
+from dockyard_cli.local.postgres import PID_FILE
 from shop.load.machine_info import describe_machine, format_machine
-from shop.load.order_generator import CoordinationMode, OrderSize
 from shop.load.sql_baseline import BaselineResult
-from tests.workflow_engine_benchmark import handwritten_saga
-from tests.workflow_engine_benchmark.checkout_steps import SCHEMA
+from tests.postgres_servers import private_postgres, server_directory
+from tests.workflow_engine_benchmark.checkout_steps import DDL_BY_DATABASE
 from tests.workflow_engine_benchmark.engine_launcher import EngineLauncher
+from tests.workflow_engine_benchmark.load_generator import LoadGenerator, RunningEngine
+from tests.workflow_engine_benchmark.report import (
+    CLIENTS,
+    DBOS,
+    DOCKYARD,
+    NO_ENGINE,
+    RESTATE,
+    ResultsByEngine,
+    format_table,
+    save_chart,
+)
 
-CUSTOMERS = (1, 16, 64)
-BASELINE, RESTATE, DOCKYARD = "plain SQL baseline", "Restate", "**Dockyard**"
 
-# Measures one engine, given the number of concurrent customers and the duration in seconds.
-MeasureEngine = Callable[[int, float], Awaitable[BaselineResult]]
-# The result of each round, by engine and number of customers.
-ResultsByEngine = Mapping[str, Mapping[int, Sequence[BaselineResult]]]
-
-
-async def measure(platform: LocalPlatform, rounds: int, seconds: float) -> ResultsByEngine:
-    """Benchmark the checkout on Dockyard and each other workflow engine, and return the results of every round.
-
-    Raises:
-        AssertionError: If Dockyard's audit finds a violation.
-    """
-    target, clock = build_target(platform), SystemClock()
-    bench, postgres = (
-        BenchmarkRunner(target, CoordinationMode.ORCHESTRATED, 1, clock, print_stderr),
-        target.pids[POSTGRES],
-    )
-
-    async def dockyard(customers: int, seconds: float) -> BaselineResult:
-        await bench.run_load(customers, OrderSize.ONE, min(seconds, 1.0))
-        ours = await bench.measure(customers, OrderSize.ONE, seconds)
-        return BaselineResult(ours.orders_per_s, ours.p50_ms, ours.cpu_ms_per_order)
-
-    await bench.prepare()
-    await bench.run_load(max(CUSTOMERS), OrderSize.ONE, WARM_UP_SECONDS)
-    async with AsyncExitStack() as closing:
-        for name, tables in sql_baseline.DDL_BY_SERVICE.items():
-            await closing.enter_async_context(
-                sql_baseline.temporary_schema(target.database_urls[name], SCHEMA, f"{tables};{handwritten_saga.TABLE}")
-            )
-        launcher = EngineLauncher(closing.enter_context(ExitStack()), platform.home.path, target.database_urls)
-        others = {
-            "hand-written saga": await launcher.serve("handwritten_saga"),
+async def run_benchmark(rounds: int, seconds: float) -> ResultsByEngine:
+    """Start PostgreSQL, with fsync on, and the engines. Return the results of every round."""
+    with ExitStack() as stack:
+        print_stderr("starting PostgreSQL and the engines")
+        directory = stack.enter_context(server_directory())
+        # Each engine has its own pool for each database.
+        urls = await create_databases(stack.enter_context(private_postgres(directory, "data", max_connections="400")))
+        load = LoadGenerator(urls, int((directory / "data" / PID_FILE).read_text().split()[0]))
+        launcher = EngineLauncher(stack, directory, urls)
+        engines = {
+            DOCKYARD: await launcher.dockyard(),
             RESTATE: await launcher.restate(),
-            "DBOS": await launcher.serve("dbos_checkout"),
+            DBOS: await launcher.serve("dbos_checkout"),
+            NO_ENGINE: await launcher.serve("no_engine"),
         }
-        measures = {name: partial(item.measure, postgres, clock=clock) for name, item in others.items()}
-        results = await run_rounds({BASELINE: bench.run_baseline, **measures, DOCKYARD: dockyard}, rounds, seconds)
-    audit = await bench.audit()
-    assert audit.settled and not audit.violations, audit
+        results = await run_rounds(load, engines, rounds, seconds)
+        print_stderr(f"all {await load.check_effects():,} sagas had the correct response and effects")
     return results
 
 
-async def run_rounds(measures: Mapping[str, MeasureEngine], rounds: int, seconds: float) -> ResultsByEngine:
-    results: dict[str, dict[int, list[BaselineResult]]] = {name: defaultdict(list) for name in measures}
-    for number in range(1, rounds + 1):
-        for customers in CUSTOMERS:
-            for name in sorted(measures, key=lambda _: random_fraction()):
-                results[name][customers].append(await measures[name](customers, seconds))
-            rates = ", ".join(f"{name} {item[customers][-1].orders_per_s:.0f}" for name, item in results.items())
-            print_stderr(f"[{number}/{rounds}] orders/s with {customers} customers: {rates}")
-    return results
-
-
-def format_table(results: ResultsByEngine) -> str:
-    """Format the engine benchmark as a Markdown table: each engine's medians, and Dockyard's ratios to the others."""
-
-    def format_medians(rounds: Sequence[BaselineResult]) -> str:
-        rate, p50, cpu = (median(getattr(item, name) for item in rounds) for name in BaselineResult.__slots__)
-        return f"{rate:,.0f}; {p50:.1f}; {cpu:.1f}"
-
-    def ratios(metric: str, other: str, digits: int) -> list[str]:
-        pairs = (zip(results[DOCKYARD][item], results[other][item], strict=True) for item in CUSTOMERS)
-        ratio_lists = [[getattr(ours, metric) / getattr(theirs, metric) for ours, theirs in rounds] for rounds in pairs]
-        return [f"{median(item):.{digits}f} ({min(item):.{digits}f} to {max(item):.{digits}f})" for item in ratio_lists]
-
-    rows = [
-        ["orders/s; median latency in ms; CPU ms per order", "1 customer", *map(str, CUSTOMERS[1:])],
-        ["---"] * (1 + len(CUSTOMERS)),
-        *([name, *(format_medians(loads[item]) for item in CUSTOMERS)] for name, loads in results.items()),
-        ["throughput, Dockyard / Restate", *ratios("orders_per_s", RESTATE, 2)],
-        ["CPU, Dockyard / plain SQL baseline", *ratios("cpu_ms_per_order", BASELINE, 1)],
-        ["latency, Dockyard / plain SQL baseline", *ratios("p50_ms", BASELINE, 1)],
+async def create_databases(admin_url: str) -> Mapping[str, str]:
+    """Create a database for each step and for the state of Dockyard and DBOS, and return their URLs by name."""
+    specs = [
+        DatabaseSpec(name, f"peers_{name}", secrets.token_hex()) for name in (*DDL_BY_DATABASE, "dockyard", "dbos")
     ]
-    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
+    urls = await provision_databases(admin_url, specs)
+    for name, ddl in DDL_BY_DATABASE.items():
+        connection = await connect(urls[name])
+        await connection.execute(ddl)
+        await connection.close()
+    return urls
+
+
+async def run_rounds(
+    load: LoadGenerator, engines: Mapping[str, RunningEngine], rounds: int, seconds: float
+) -> ResultsByEngine:
+    for name, engine in engines.items():
+        print_stderr(f"warming up: {name}")
+        await load.measure(engine, max(CLIENTS), seconds)
+    results = {name: {clients: list[BaselineResult]() for clients in CLIENTS} for name in engines}
+    for number in range(1, rounds + 1):
+        for clients in CLIENTS:
+            for name in engines if number % 2 else reversed(list(engines)):
+                result = await load.measure(engines[name], clients, seconds)
+                results[name][clients].append(result)
+                print_stderr(f"[{number}/{rounds}] {name}, concurrency {clients}: {result.orders_per_s:.0f} sagas/s")
+    return results
 
 
 def main(arguments: Sequence[str]) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.workflow_engine_benchmark", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: 5)")
-    parser.add_argument("--seconds", type=float, default=3.0, help="duration of each measurement (default: 3)")
+    parser.add_argument("--rounds", type=int, default=3, help="number of rounds (default: 3)")
+    parser.add_argument("--seconds", type=float, default=4.0, help="duration of each measurement (default: 4)")
+    parser.add_argument("--json", action="store_true", help="print every measurement as JSON instead of the table")
+    parser.add_argument("--plot", type=Path, metavar="FILE", help="save a chart to this PNG file")
     options = parser.parse_args(arguments)
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be greater than 0")
-    with temporary_platform(PlatformOptions(), print_stderr) as platform:
-        results = uvloop.run(measure(platform, options.rounds, options.seconds))
-    print(format_table(results))
-    print(f"Rounds: {options.rounds} of {options.seconds:g} s. Machine: {format_machine(describe_machine())}.")
+    if options.plot and not options.plot.parent.is_dir():
+        parser.error(f"--plot: the directory {options.plot.parent} does not exist")
+
+    results, machine = uvloop.run(run_benchmark(options.rounds, options.seconds)), describe_machine()
+    if options.json:
+        print(json.dumps({"seconds": options.seconds, "machine": machine, "results": results}, default=asdict))
+    else:
+        print(format_table(results))
+        print(f"Rounds: {options.rounds} of {options.seconds:g} s. Machine: {format_machine(machine)}.")
+    if options.plot:
+        save_chart(results, options.plot)
 
 
 if __name__ == "__main__":

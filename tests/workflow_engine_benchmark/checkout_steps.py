@@ -1,7 +1,7 @@
-"""A plain SQL checkout, split into steps that each workflow engine in the benchmark can run.
+"""The workload that every engine runs: a checkout of four steps, each one commit in its own database.
 
-The statements come from `shop.load.sql_baseline`. This module runs in the engines' virtual environment.
-`PEERS_DATABASES` is a JSON object of database URLs by service.
+Shipping rejects every tenth order, and the first two steps are then compensated. Each statement is idempotent, so an
+engine may repeat it. This module also runs in the environment of Restate and DBOS, so it cannot import Dockyard.
 """
 
 import asyncio
@@ -10,32 +10,45 @@ import os
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from shop.load import sql_baseline
+import asyncpg
 
+# The environment variable with a JSON object of database URLs by name.
 DATABASES = "PEERS_DATABASES"
-SCHEMA = "dockyard_peers"
 CONFIRMED, REJECTED = "confirmed", "rejected"
+ORDERS_PER_REJECTION = 10
+CONNECTIONS_MAX = 16
 
-# Runs the named step and records that it is complete.
-RunStep = Callable[[str], Awaitable[object]]
-
+DDL_BY_DATABASE = {
+    "inventory": """
+        CREATE TABLE stock (sku int PRIMARY KEY, reserved int NOT NULL) WITH (fillfactor = 50);
+        CREATE TABLE effects (order_id int PRIMARY KEY, is_active boolean NOT NULL);
+        INSERT INTO stock SELECT sku, 0 FROM generate_series(0, 999) AS sku;
+    """,
+    **dict.fromkeys(
+        ("payment", "shipping", "orders"), "CREATE TABLE effects (order_id int PRIMARY KEY, is_active boolean NOT NULL)"
+    ),
+}
+INSERT = "INSERT INTO effects VALUES ($1, true) ON CONFLICT DO NOTHING"
+INSERT_INACTIVE = "INSERT INTO effects VALUES ($1, false) ON CONFLICT DO NOTHING"
+DEACTIVATE = "UPDATE effects SET is_active = false WHERE order_id = $1 AND is_active"
+CHANGE_STOCK = """
+    WITH changed AS ({effect} RETURNING 1)
+    UPDATE stock SET reserved = reserved + {units} WHERE sku = $1 % 1000 AND EXISTS (SELECT FROM changed)
+"""
 # Each step's database and statement.
 STATEMENTS = {
-    "deduct": ("inventory", sql_baseline.DEDUCT_SQL),
-    "restock": ("inventory", sql_baseline.RESTOCK_SQL),
-    "charge": ("payment", sql_baseline.CHARGE_SQL),
-    "refund": ("payment", sql_baseline.REFUND_SQL),
-    "ship": ("shipping", sql_baseline.SHIP_SQL),
-    "confirm": ("order", sql_baseline.CONFIRM_SQL),
+    "reserve": ("inventory", CHANGE_STOCK.format(effect=INSERT, units=1)),
+    "release": ("inventory", CHANGE_STOCK.format(effect=DEACTIVATE, units=-1)),
+    "authorize": ("payment", INSERT),
+    "void": ("payment", DEACTIVATE),
+    "ship": ("shipping", INSERT),
+    "confirm": ("orders", INSERT),
 }
 
 
-async def checkout(number: int, do: RunStep) -> str:
-    """Run a benchmark order's steps through `do`, and return its status. Every tenth is rejected and compensated."""
-    is_rejected = number % sql_baseline.ORDERS_PER_REJECTION == 0
-    for step in ("deduct", "charge", *(("reject", "refund", "restock") if is_rejected else ("ship", "confirm"))):
-        await do(step)
-    return REJECTED if is_rejected else CONFIRMED
+def is_rejected(number: int) -> bool:
+    """Return whether shipping rejects the order with this number."""
+    return number % ORDERS_PER_REJECTION == 0
 
 
 def database_urls() -> Mapping[str, str]:
@@ -44,35 +57,51 @@ def database_urls() -> Mapping[str, str]:
 
 
 class CheckoutSteps:
-    """An executor that runs each step of the benchmark checkout as SQL, on connection pools that open on first use.
-
-    Each step is one commit, except for shipping's rejection, which writes nothing.
-    """
+    """The steps of the checkout, on connection pools that open on first use."""
 
     def __init__(self) -> None:
         self._pools: dict[str, Any] = {}
         self._opening = asyncio.Lock()
 
-    async def do(self, step: str, number: int) -> None:
-        if step in STATEMENTS:
-            service, statement = STATEMENTS[step]
-            sku = (number % sql_baseline.PRODUCT_COUNT,) if service == "inventory" else ()
-            await self.execute(service, statement, number, *sku)
+    async def run(self, step: str, number: int) -> bool:
+        """Run one of the `STATEMENTS` for an order. Return False if the step rejects the order."""
+        database, statement = STATEMENTS[step]
+        is_accepted = not (step == "ship" and is_rejected(number))
+        pool = self._pools.get(database) or await self._open_pool(database)
+        await pool.execute(statement if is_accepted else INSERT_INACTIVE, number)
+        return is_accepted
 
-    async def execute(self, service: str, statement: str, *values: object) -> None:
-        if service not in self._pools:
-            async with self._opening:
-                if service not in self._pools:
-                    self._pools[service] = await sql_baseline.open_pool(database_urls()[service], SCHEMA)
-        await self._pools[service].execute(statement, *values)
+    async def _open_pool(self, database: str) -> Any:
+        async def skip_reset(_: object) -> None:
+            """Skip the pool's reset query, because the steps change no session state."""
+
+        async with self._opening:
+            if database not in self._pools:
+                url = database_urls()[database]
+                self._pools[database] = await asyncpg.create_pool(
+                    url, min_size=1, max_size=CONNECTIONS_MAX, reset=skip_reset
+                )
+        return self._pools[database]
+
+
+async def checkout(run_step: Callable[[str], Awaitable[bool]]) -> str:
+    """Run the checkout as ordinary control flow, as Restate and DBOS do, and return the order's status."""
+    await run_step("reserve")
+    await run_step("authorize")
+    if not await run_step("ship"):
+        await run_step("void")
+        await run_step("release")
+        return REJECTED
+    await run_step("confirm")
+    return CONFIRMED
 
 
 def asgi_app(place: Callable[[int], Awaitable[str]]) -> Callable[[Any, Any, Any], Awaitable[None]]:
     """Create a minimal ASGI application that takes an order number and responds with the order's status."""
 
     async def app(scope: Any, receive: Any, send: Any) -> None:
-        outcome = await place(int((await receive())["body"]))
+        status = await place(json.loads((await receive())["body"])["number"])
         await send({"type": "http.response.start", "status": 200, "headers": []})
-        await send({"type": "http.response.body", "body": json.dumps(outcome).encode()})
+        await send({"type": "http.response.body", "body": json.dumps(status).encode()})
 
     return app

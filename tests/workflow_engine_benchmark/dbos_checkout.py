@@ -1,4 +1,4 @@
-"""A checkout written as a DBOS workflow, to benchmark against Dockyard. DBOS uses the order database."""
+"""The checkout as a DBOS workflow. DBOS deduplicates requests by the workflow id."""
 
 from dbos import DBOS, SetWorkflowID
 
@@ -8,13 +8,13 @@ steps = CheckoutSteps()
 
 
 @DBOS.step()
-async def do(step: str, number: int) -> None:
-    await steps.do(step, number)
+async def run_step(step: str, number: int) -> bool:
+    return await steps.run(step, number)
 
 
 @DBOS.workflow()
 async def workflow(number: int) -> str:
-    return await checkout(number, lambda step: do(step, number))
+    return await checkout(lambda step: run_step(step, number))
 
 
 async def place(number: int) -> str:
@@ -25,7 +25,7 @@ async def place(number: int) -> str:
 DBOS(
     config={
         "name": "orders",
-        "system_database_url": database_urls()["order"],
+        "system_database_url": database_urls()["dbos"],
         "log_level": "ERROR",
         "db_engine_kwargs": {"pool_pre_ping": False},
     }

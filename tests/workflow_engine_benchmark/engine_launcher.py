@@ -1,69 +1,27 @@
-"""Helpers that start the workflow engines that Dockyard is compared with, and measure them under HTTP load."""
+"""A launcher that runs the checkout on Dockyard and on the engines that it is compared with."""
 
 import asyncio
 import json
 import os
 import signal
 import subprocess
-import time
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
-from itertools import count
 from pathlib import Path
 
 import httpx
 
-from dockyard.runtime.clock import Clock
 from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
-from shop.load.http_client import HttpConnection, encode_post
-from shop.load.process_stats import read_tree_cpu_seconds
-from shop.load.sql_baseline import BaselineResult, run_load, summarise_latencies
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
-from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, DATABASES, REJECTED
+from tests.waiting import until
+from tests.workflow_engine_benchmark.checkout_steps import DATABASES
+from tests.workflow_engine_benchmark.load_generator import RunningEngine
 
 ROOT = Path(__file__).parents[2]
 ENVIRONMENT = ROOT / ".venv" / "peers"
 # Restate's default of 24 partitions wastes CPU on a small machine.
 RESTATE_PARTITIONS = 4
-
-# All engines write to the same tables.
-_numbers = count(1)
-
-
-@dataclass(frozen=True, slots=True)
-class RunningEngine:
-    """A handle to a running workflow engine: its HTTP endpoint and its process ids."""
-
-    port: int
-    path: str
-    pids: Sequence[int]
-
-    async def measure(self, postgres: int, customers: int, seconds: float, clock: Clock) -> BaselineResult:
-        """Warm up the workflow engine, then measure its throughput, latency and CPU time under load.
-
-        CPU time includes PostgreSQL and the load generator.
-        """
-        idle = [HttpConnection(HOST, self.port) for _ in range(customers)]
-
-        async def order(number: int) -> None:
-            connection = idle.pop()
-            request = encode_post(HOST, self.path, b"%d" % number, key=f"order-{number}")
-            response = await connection.send(request, WAIT_TIMEOUT_SECONDS)
-            assert response.status == 200 and json.loads(response.body) in {CONFIRMED, REJECTED}, response
-            idle.append(connection)
-
-        def cpu_seconds() -> float:
-            return sum(read_tree_cpu_seconds([postgres, *self.pids]).values()) + time.process_time()
-
-        await run_load(order, _numbers, customers, clock, min(seconds, 1.0))
-        before, started_at = cpu_seconds(), clock.monotonic()
-        latencies = await run_load(order, _numbers, customers, clock, seconds)
-        result = summarise_latencies(latencies, clock.monotonic() - started_at, cpu_seconds() - before)
-        for connection in idle:
-            connection.close()
-        return result
 
 
 class EngineLauncher:
@@ -75,6 +33,7 @@ class EngineLauncher:
     def __init__(self, stack: ExitStack, directory: Path, database_urls: Mapping[str, str]) -> None:
         self._stack = stack
         self._directory = directory
+        self._database_urls = database_urls
         self._environ = {"PYTHONPATH": str(ROOT), DATABASES: json.dumps(dict(database_urls))}
 
     async def serve(self, module: str, *options: str) -> RunningEngine:
@@ -85,6 +44,27 @@ class EngineLauncher:
         pid = self._start(module, [*argv, f"tests.workflow_engine_benchmark.{module}:app"], self._environ)
         await until(lambda: _is_listening(port))
         return RunningEngine(port, "/", [pid])
+
+    async def dockyard(self) -> RunningEngine:
+        """Migrate and start the Dockyard service, as in production. Raises TimeoutError if it does not start."""
+        port = free_port()
+        settings = {
+            "DATABASE_URL": self._database_urls["dockyard"],
+            "HTTP_PORT": port,
+            "ADMIN_HTTP_PORT": free_port(),
+            "HTTP_PARSER": "httptools",
+            "LOG_LEVEL": "ERROR",
+        }
+        environ = {
+            **self._environ,
+            "PYTHONPATH": os.pathsep.join([str(ROOT), str(Path(__file__).parent)]),
+            **{f"DOCKYARD_CHECKOUT_{name}": str(value) for name, value in settings.items()},
+        }
+        argv = [sys.executable, "-m", "dockyard", "dockyard_checkout"]
+        await asyncio.to_thread(subprocess.run, [*argv, "migrate"], env=environ, stdout=subprocess.DEVNULL, check=True)
+        pid = self._start("dockyard", argv, environ)
+        await until(lambda: _is_listening(port))
+        return RunningEngine(port, "/orders", [pid])
 
     async def restate(self) -> RunningEngine:
         """Start the Restate server and the service it calls. Raises TimeoutError if either does not start."""

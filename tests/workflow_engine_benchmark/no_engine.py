@@ -1,20 +1,12 @@
-"""A minimal hand-written checkout saga to benchmark against: one commit per step, and no crash recovery."""
+"""The checkout's steps without an engine. This shows their own cost; a crash would leave orders unfinished."""
 
 from tests.workflow_engine_benchmark.checkout_steps import CheckoutSteps, asgi_app, checkout
-
-TABLE = "CREATE TABLE sagas (order_id int PRIMARY KEY, step text NOT NULL) WITH (fillfactor = 60)"
-INSERT, UPDATE = "INSERT INTO sagas VALUES ($1, '')", "UPDATE sagas SET step = $2 WHERE order_id = $1"
 
 steps = CheckoutSteps()
 
 
 async def place(number: int) -> str:
-    async def do(step: str) -> None:
-        await steps.do(step, number)
-        await steps.execute("order", UPDATE, number, step)
-
-    await steps.execute("order", INSERT, number)
-    return await checkout(number, do)
+    return await checkout(lambda step: steps.run(step, number))
 
 
 app = asgi_app(place)

@@ -1,4 +1,4 @@
-"""A checkout written as a handler for the Restate workflow engine, to benchmark against Dockyard."""
+"""The checkout as a Restate handler. Restate deduplicates requests by their `Idempotency-Key` header."""
 
 import restate
 
@@ -9,8 +9,8 @@ orders = restate.Service("orders")
 
 
 @orders.handler()
-async def place(context: restate.Context, number: int) -> str:
-    return await checkout(number, lambda step: context.run_typed(step, steps.do, step=step, number=number))
+async def place(context: restate.Context, order: dict[str, int]) -> str:
+    return await checkout(lambda step: context.run_typed(step, steps.run, step=step, number=order["number"]))
 
 
 app = restate.app([orders])

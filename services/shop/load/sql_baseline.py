@@ -24,8 +24,6 @@ PRODUCT_COUNT = 1000
 # As in the benchmark, shipping rejects one order in ten, which is then compensated.
 ORDERS_PER_REJECTION = 10
 CONNECTIONS_MAX = 16
-# An idle connection is closed after this time, so that the engine measured next can connect.
-IDLE_TIMEOUT_SECONDS = 2.0
 SCHEMA = "dockyard_baseline"
 
 DDL_BY_SERVICE = {
@@ -120,7 +118,6 @@ async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":
         url,
         min_size=0,
         max_size=CONNECTIONS_MAX,
-        max_inactive_connection_lifetime=IDLE_TIMEOUT_SECONDS,
         reset=skip_reset,
         server_settings={"search_path": schema, "application_name": f"dockyard-baseline-{os.getpid()}"},
     )

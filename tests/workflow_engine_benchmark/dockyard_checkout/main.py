@@ -1,0 +1,75 @@
+"""The checkout as a Dockyard saga, on the public API. Requests are deduplicated by their `Idempotency-Key` header."""
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from fastapi import Header
+
+from dockyard import RejectedError, Saga, SagaRun, Service, Transaction
+from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, REJECTED, CheckoutSteps
+
+WAIT_TIMEOUT_SECONDS = 30
+STATUS_BY_SAGA_STATE = {"completed": CONFIRMED, "compensated": REJECTED}
+
+
+@dataclass(frozen=True)
+class Order:
+    number: int
+
+
+@dataclass(frozen=True)
+class Started:
+    saga_id: str
+
+
+service = Service("checkout")
+checkout = Saga("checkout", input=Order)
+steps = CheckoutSteps()
+
+
+@checkout.external()
+async def reserve(run: SagaRun[Order]) -> None:
+    await steps.run("reserve", run.input.number)
+
+
+@reserve.compensate
+async def release(run: SagaRun[Order]) -> None:
+    await steps.run("release", run.input.number)
+
+
+@checkout.external()
+async def authorize(run: SagaRun[Order]) -> None:
+    await steps.run("authorize", run.input.number)
+
+
+@authorize.compensate
+async def void(run: SagaRun[Order]) -> None:
+    await steps.run("void", run.input.number)
+
+
+@checkout.external(compensate=False)
+async def ship(run: SagaRun[Order]) -> None:
+    if not await steps.run("ship", run.input.number):
+        raise RejectedError("the carrier rejected the shipment", code="shipment-rejected")
+
+
+@checkout.external(compensate=False)
+async def confirm(run: SagaRun[Order]) -> None:
+    await steps.run("confirm", run.input.number)
+
+
+sagas = service.coordinator(checkout)
+
+
+@service.command()
+async def start_checkout(tx: Transaction, order: Order) -> Started:
+    saga_id = tx.new_id("checkout")
+    sagas.start(tx, checkout, saga_id, order)
+    return Started(saga_id)
+
+
+@service.app.post("/orders")
+async def place_order(order: Order, idempotency_key: Annotated[str, Header()]) -> str:
+    started = await start_checkout(order, key=idempotency_key)
+    status = await sagas.wait(started.saga_id, WAIT_TIMEOUT_SECONDS)
+    return STATUS_BY_SAGA_STATE[status.state]

@@ -1,0 +1,64 @@
+"""The benchmark's results as a Markdown table and as a chart."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from statistics import median
+
+from shop.charts import BLUE, GREEN, ORANGE, create_figure, save_figure, set_categories
+from shop.load.sql_baseline import BaselineResult
+
+CLIENTS = (1, 16, 64)
+DOCKYARD, RESTATE, DBOS, NO_ENGINE = "Dockyard", "Restate", "DBOS", "No engine"
+COLOURS = {DOCKYARD: BLUE, RESTATE: ORANGE, DBOS: GREEN}
+BAR_WIDTH = 0.27
+
+# The result of each round, by engine and number of clients.
+ResultsByEngine = Mapping[str, Mapping[int, Sequence[BaselineResult]]]
+
+
+def format_table(results: ResultsByEngine) -> str:
+    """Format each engine's medians, and the median and range of Dockyard's throughput ratios within a round."""
+    rows = [
+        ["Sagas per second (median latency, CPU per saga)", *map(_describe_load, CLIENTS)],
+        ["---"] * (1 + len(CLIENTS)),
+    ]
+    for name, loads in results.items():
+        rows.append([name, *(_format_medians(loads[clients]) for clients in CLIENTS)])
+    for peer in (RESTATE, DBOS):
+        ratios = [_format_ratios(results[DOCKYARD][clients], results[peer][clients]) for clients in CLIENTS]
+        rows.append([f"{DOCKYARD} / {peer} (range)", *ratios])
+    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+def save_chart(results: ResultsByEngine, path: Path) -> None:
+    """Save a bar chart of the engines' median throughput, with a dot for each round."""
+    figure = create_figure(7.5, 3.8)
+    axes = figure.subplots()
+    for index, (name, colour) in enumerate(COLOURS.items()):
+        positions = [load + (index - 1) * BAR_WIDTH for load in range(len(CLIENTS))]
+        rates = [[result.orders_per_s for result in results[name][clients]] for clients in CLIENTS]
+        bars = axes.bar(positions, [median(rounds) for rounds in rates], BAR_WIDTH * 0.92, color=colour, label=name)
+        axes.bar_label(bars, fmt="%.0f", fontsize=9)
+        for position, rounds in zip(positions, rates, strict=True):
+            axes.scatter([position + BAR_WIDTH * 0.38] * len(rounds), rounds, color="black", s=6, zorder=3)
+    set_categories(axes, [_describe_load(clients) for clients in CLIENTS])
+    axes.set_title("The same four-step saga on each engine (bars: median; dots: rounds)", fontsize=10)
+    axes.set_ylabel("sagas per second")
+    axes.legend(frameon=False, loc="upper left")
+    save_figure(figure, path)
+
+
+def _describe_load(clients: int) -> str:
+    return "1 client" if clients == 1 else f"{clients} clients"
+
+
+def _format_medians(rounds: Sequence[BaselineResult]) -> str:
+    rate = median(result.orders_per_s for result in rounds)
+    latency_ms = median(result.p50_ms for result in rounds)
+    cpu_ms = median(result.cpu_ms_per_order for result in rounds)
+    return f"**{rate:,.0f}** ({latency_ms:.1f} ms, {cpu_ms:.1f} ms)"
+
+
+def _format_ratios(ours: Sequence[BaselineResult], theirs: Sequence[BaselineResult]) -> str:
+    ratios = [own.orders_per_s / other.orders_per_s for own, other in zip(ours, theirs, strict=True)]
+    return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
