@@ -33,7 +33,10 @@ RESTATE_VERSION := 1.8.1
 # The environment of `make test-minimum`. It is resolved afresh each time, so it is not pinned or hashed.
 MINIMUM := $(VENV)/minimum
 
-SOURCES := libs services proto tests
+# The environment of `make test-example`, which has only the framework's wheel and its dependencies.
+EXAMPLE := $(VENV)/example
+
+SOURCES := libs services examples proto tests
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
 # The tests start hundreds of processes. Without cached bytecode, each one would compile every module again.
@@ -180,6 +183,17 @@ test-observability: $(STAMP) ## Test tracing, dashboards and alerts with Jaeger 
 .PHONY: wheel
 wheel: $(CLI) ## Build the framework's wheel into dist/
 	cd libs && ../$(BIN)/python -m hatchling build --target wheel --directory ../dist
+
+# The wheel's own metadata selects the dependencies. The constraints file pins their versions and hashes.
+.PHONY: test-example
+test-example: $(STAMP) wheel ## Install the wheel into an empty environment, and test examples/travel and its README there
+	@$(PYTHON) -m venv --clear --without-pip $(EXAMPLE)
+	@wheel=$$(ls -t dist/dockyard-*.whl | head -n 1) && \
+	  hash=$$($(BIN)/python -m pip hash $$wheel | tail -n 1) && \
+	  echo "./$$wheel[testing] $$hash" > $(EXAMPLE)/wheel.txt
+	$(INSTALL) --python $(EXAMPLE) --compile-bytecode -r $(EXAMPLE)/wheel.txt -c requirements/dev.txt
+	@ln -s ../servers $(EXAMPLE)/servers
+	DOCKYARD_EXAMPLE_VENV=$(CURDIR)/$(EXAMPLE) $(BIN)/python -m pytest --capture=no tests/examples/wheel_checks.py $(ARGS)
 
 .PHONY: images
 images: ## Build the service image and the CLI image

@@ -32,6 +32,9 @@ VIOLATIONS = {
         ("psp.injected", "dockyard.saga.executor"),
         ("psp.injected", "dockyard.transaction"),
         ("psp.injected", "dockyard.core.context"),
+        ("examples.travel.hotels.injected", "dockyard.saga.executor"),
+        ("examples.travel.invariants", "dockyard.audit.runner"),
+        ("examples.travel.tests.test_crashes", "dockyard.testing.crash_sweep"),
     ],
     "independent-services": [
         *((f"{importer}.injected", f"{other}.main") for importer, other in pairwise([*SERVICES, SERVICES[0]])),
@@ -58,6 +61,7 @@ def reports(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     copy = tmp_path_factory.mktemp("source")
     for root in ("libs", "services"):
         shutil.copytree(ROOT / root, copy, ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
+    shutil.copytree(ROOT / "examples", copy / "examples", ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "pyproject.toml", copy)
     for violations in VIOLATIONS.values():
         for importer, imported in violations:

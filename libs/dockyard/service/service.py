@@ -72,6 +72,7 @@ from dockyard.saga.admin.types import TransactionSource
 from dockyard.saga.builder import Saga
 from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
+from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
 from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition
 from dockyard.transaction import Transaction
 from dockyard.v1 import projections_pb2_grpc
@@ -602,6 +603,8 @@ class Service(Generic[S]):
                 for hook in context.shutdown_hooks:
                     hook()
 
+            if settings.failpoint_api:
+                self.admin_app.add_api_route(FAILPOINT_PATH, put_failpoint, methods=["PUT"], include_in_schema=False)
             init_request_metrics(self.app)
             init_request_metrics(self.admin_app)
             yield ServiceComponents(

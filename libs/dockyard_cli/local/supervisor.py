@@ -262,7 +262,8 @@ class Supervisor:
         return {**process_environ(name, self._state), **self._environ[name], **environ_once}
 
     def _start_monitor(self, group: asyncio.TaskGroup, spec: SupervisedProcessSpec) -> RestartingProcessMonitor:
-        spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds)
+        policy = replace(spec.restart_policy, delay_seconds_max=self._options.restart_delay_seconds_max)
+        spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds, restart_policy=policy)
         monitor = self._monitors[spec.name] = RestartingProcessMonitor(
             spec, self._watcher, self._clock, self._on_change
         )

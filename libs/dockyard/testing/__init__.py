@@ -1,0 +1,32 @@
+"""A pytest plugin that tests a whole system: real processes, real databases and real crashes.
+
+Install `dockyard[testing]`. The API is blocking, so tests are plain functions. `examples/travel/tests` uses all of it.
+
+**The running system.** The fixture `system` is a `RunningSystem` with the services of the nearest `dockyard.toml`. It
+starts once, on empty databases, and all tests share it, so let each test create its own data::
+
+    def test_booking(system: RunningSystem) -> None:
+        system.http("trips").post("/trips", json=request).raise_for_status()
+        system.kill("hotels")
+        system.audit()
+
+The report of a failed test includes what the services logged during it.
+
+**The participant contract.** Subclass `ParticipantContract` for each action. It tests duplicates, compensations that
+arrive first, and crashes before and after each commit.
+
+**The crash sweep.** `crash_points` lists the places where a crash could harm a saga, and `RunningSystem.crash_at` kills
+a service at one of them, lets the system recover, and runs the audit::
+
+    @pytest.mark.parametrize(("service", "point"), crash_points(booking, coordinator="trips"))
+    def test_crash(system: RunningSystem, service: str, point: str) -> None:
+        with system.crash_at(service, point):
+            system.http("trips").post("/trips", json=request).raise_for_status()
+
+The audit is only as strict as the system's invariants. See `dockyard.audit`. To test one service without a separate
+process, use `Service.running`.
+"""
+
+import lazy_loader
+
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

@@ -1,0 +1,105 @@
+"""A blocking gRPC client that sends one action's commands to its participant, as a coordinator does."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Self, TypeAlias
+
+import grpc
+import pytest
+
+from dockyard.participant.action import Action
+from dockyard.runtime.clock import SystemClock
+from dockyard.testing.running_system import TIMEOUT_SECONDS, RunningSystem
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
+from dockyard_cli.local.polling import pause
+
+Operation: TypeAlias = participant_pb2.Operation.ValueType
+DO, UNDO, CONFIRM = participant_pb2.OPERATION_DO, participant_pb2.OPERATION_UNDO, participant_pb2.OPERATION_CONFIRM
+
+CHANNEL_OPTIONS = (
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 100),
+)
+RETRY_INTERVAL_SECONDS = 0.1
+# A handler with a bug fails on every attempt, so its faults are not retried for the whole timeout.
+FAULTS_MAX = 100
+
+
+class ActionClient:
+    """A client for one action. At the end of its `with` block, it compensates every transaction that it has begun."""
+
+    def __init__(self, system: RunningSystem, action: Action[Any, Any]) -> None:
+        self.action = action
+        self._system = system
+        address = system.platform.services[action.participant].grpc_address
+        self._channel = grpc.insecure_channel(address, CHANNEL_OPTIONS)
+        self._stub = participant_pb2_grpc.ParticipantServiceStub(self._channel)
+        self._transactions: list[ActionTransaction] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._channel:
+            for transaction in self._transactions:
+                self.execute(transaction.build_command(UNDO))
+
+    def begin(self, request: Any, *, is_tcc: bool) -> "ActionTransaction":
+        """Choose a new transaction id, and return the function that sends its commands."""
+        transaction = ActionTransaction(self, self._system.new_id("contract"), request, is_tcc)
+        self._transactions.append(transaction)
+        return transaction
+
+    def execute(self, command: participant_pb2.Command) -> participant_pb2.Result:
+        """Send a command until it has a final result, or has failed too often."""
+        for _ in range(FAULTS_MAX):
+            if not (result := self._send(command)).HasField("fault"):
+                return result
+            pause(RETRY_INTERVAL_SECONDS)
+        return self._send(command)
+
+    def _send(self, command: participant_pb2.Command) -> participant_pb2.Result:
+        """Send a command, and repeat it while the participant is unreachable."""
+        clock, batch = SystemClock(), participant_pb2.ExecuteBatchRequest(commands=[command])
+        deadline = clock.monotonic() + TIMEOUT_SECONDS
+        while clock.monotonic() < deadline:
+            with suppress(grpc.RpcError):
+                return self._stub.ExecuteBatch(batch, timeout=TIMEOUT_SECONDS).results[0]
+            pause(RETRY_INTERVAL_SECONDS)
+        return self._stub.ExecuteBatch(batch, timeout=TIMEOUT_SECONDS).results[0]
+
+
+@dataclass(frozen=True, slots=True)
+class ActionTransaction:
+    """One transaction's use of an action. Call it with an operation to send that command."""
+
+    client: ActionClient
+    id: str
+    request: Any
+    is_tcc: bool
+
+    def __call__(self, operation: Operation, *, expect_rejection: bool = False) -> bytes:
+        """Send a command and return its encoded result. Fail the test if the outcome is not the expected one."""
+        __tracebackhide__ = True
+        result = self.client.execute(self.build_command(operation))
+        expected, outcome = "rejection" if expect_rejection else "result", result.WhichOneof("outcome")
+        if outcome != expected:
+            error = result.rejection if outcome == "rejection" else result.fault
+            actual = "a result" if outcome == "result" else f"the {outcome} {error.code}: {error.message}"
+            hint = " (if the action has no TCC handlers, set `has_tcc = False`)" if self.is_tcc else ""
+            name = participant_pb2.Operation.Name(operation)
+            pytest.fail(f"{name} of {self.client.action.name}: expected a {expected}, but got {actual}{hint}")
+        return result.result
+
+    def build_command(self, operation: Operation) -> participant_pb2.Command:
+        """Build the command. It names no coordinator, so the participant never resolves a hold by itself."""
+        action = self.client.action
+        return participant_pb2.Command(
+            transaction_id=self.id,
+            action=action.name,
+            operation=operation,
+            mode=participant_pb2.EXECUTION_MODE_RESERVE if self.is_tcc else participant_pb2.EXECUTION_MODE_UNSPECIFIED,
+            request=action.request_codec.encode(self.request) if operation == DO else b"",
+            wait_for_locks=True,
+        )

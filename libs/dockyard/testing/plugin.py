@@ -1,0 +1,46 @@
+"""The pytest plugin's fixtures. Every pytest run imports this module, so it imports the framework only on use."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from dockyard.testing.running_system import RunningSystem
+
+pytest.register_assert_rewrite("dockyard.testing.participant_contract")
+
+
+class _SharedSystems:
+    """The systems that a test session has started, by their source directories."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.stack = stack
+        self.running: dict[tuple[str, ...], RunningSystem] = {}
+
+
+@pytest.fixture(scope="session")
+def _shared_systems() -> Iterator[_SharedSystems]:
+    with ExitStack() as stack:
+        yield _SharedSystems(stack)
+
+
+@pytest.fixture
+def system(request: pytest.FixtureRequest, _shared_systems: _SharedSystems) -> "Iterator[RunningSystem]":
+    """Provide the `RunningSystem` of the `dockyard.toml` in the test's directory or above it."""
+    from dockyard.testing.running_system import run_system  # noqa: PLC0415
+    from dockyard_cli.system import System  # noqa: PLC0415
+
+    description = System.find(request.path.parent)
+    if description.sources not in _shared_systems.running:
+        _shared_systems.running[description.sources] = _shared_systems.stack.enter_context(run_system(description))
+    running = _shared_systems.running[description.sources]
+    running.start_stopped_services()
+    logs = {name: running.platform.home.log(name) for name in description.services}
+    sizes = {name: log.stat().st_size for name, log in logs.items()}
+    yield running
+    for name, log in logs.items():
+        request.node.add_report_section(
+            "teardown", f"{name} log", log.read_bytes()[sizes[name] :].decode(errors="replace")
+        )

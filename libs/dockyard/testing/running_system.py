@@ -1,0 +1,184 @@
+"""The system under test, with blocking methods to call, inspect, crash and audit its services."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+import httpx
+import pytest
+from sqlalchemy import Executable, Row, text
+
+from dockyard.audit.databases import open_databases
+from dockyard.audit.runner import AuditReport, audit, wait_until_settled
+from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.service.failpoint_api import FAILPOINT_PATH
+from dockyard.testing.retrying_transport import RetryingTransport
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.temp_platform import temporary_platform
+from dockyard_cli.system import System
+
+# Long, so that a slow machine does not fail a test. Only a failing test waits this long.
+TIMEOUT_SECONDS = 90.0
+# A crash point can lie just after the last commit, so the process may still be alive when the system looks settled.
+LATE_CRASH_SECONDS = 10.0
+TEST_SETTINGS = {
+    "failpoint_api": True,
+    "shutdown_delay_seconds": 0,
+    # Repeat an external call soon after a crash has interrupted it.
+    "recovery_min_age_seconds": 1,
+    "recovery_interval_seconds": 1,
+}
+
+
+class RunningSystem:
+    """The services of a `dockyard.toml`, running with their own PostgreSQL and Redis. The fixture `system` provides it.
+
+    A service that exits is restarted at once. Every wait ends after 90 seconds, and then fails the test.
+
+    Attributes:
+        platform: The `dockyard_cli.LocalPlatform`, for addresses, database URLs and further kinds of restart.
+    """
+
+    def __init__(self, description: System, platform: LocalPlatform, stack: ExitStack) -> None:
+        self.platform = platform
+        self._description = description
+        self._stack = stack
+        self._clock = SystemClock()
+        self._ids = IdGenerator(self._clock)
+        self._clients: dict[str, httpx.Client] = {}
+
+    def http(self, service: str, *, admin: bool = False) -> httpx.Client:
+        """Return a client for a service's REST API, or for its admin API.
+
+        The client adds a new `Idempotency-Key` to a write that has none. It repeats a request with the same key while
+        the service is unreachable or responds with 502, 503 or 504.
+        """
+        address = self.platform.services[self._check_name(service)]
+        url = address.admin_url if admin else address.url
+        if url not in self._clients:
+            transport = RetryingTransport(TIMEOUT_SECONDS)
+            client = httpx.Client(base_url=url, transport=transport, timeout=TIMEOUT_SECONDS, trust_env=False)
+            self._clients[url] = self._stack.enter_context(client)
+        return self._clients[url]
+
+    def query(self, service: str, statement: Executable | str, /, **parameters: object) -> Sequence[Row[Any]]:
+        """Return the rows of a read-only query on a service's database.
+
+        Args:
+            service: The service's name.
+            statement: A SQLAlchemy `select`, or SQL with parameters such as `:hotel_id`.
+            **parameters: The values of the parameters.
+        """
+        urls = {service: self.platform.database_urls[self._check_name(service)]}
+        executable = text(statement) if isinstance(statement, str) else statement
+
+        async def fetch() -> Sequence[Row[Any]]:
+            async with open_databases(urls) as databases:
+                return (await databases[service].execute(executable, parameters)).all()
+
+        return asyncio.run(fetch())
+
+    def new_id(self, prefix: str) -> str:
+        """Return a unique id, so that a test's data cannot collide with that of other tests."""
+        return self._ids.new(prefix)
+
+    def kill(self, service: str) -> None:
+        """Kill a service with SIGKILL, and wait until its replacement is ready."""
+        pid = self.platform.kill(self._check_name(service))
+        self.platform.wait_ready(service, not_pid=pid, timeout_seconds=TIMEOUT_SECONDS)
+
+    def stop(self, service: str) -> None:
+        """Stop a service gracefully. It stays down until `restart` or the next test."""
+        self.platform.stop(self._check_name(service))
+
+    def restart(self, service: str) -> None:
+        """Stop a service gracefully if it is running, start it, and wait until it is ready."""
+        self.platform.restart(self._check_name(service))
+
+    def start_stopped_services(self) -> None:
+        """Start the services that `stop` has stopped. The fixture calls this before each test."""
+        for service in self._description.services:
+            if self.platform.process_state(service).phase == "stopped":
+                self.restart(service)
+
+    def wait_until_settled(self) -> None:
+        """Wait until no saga, hold, message or projection update is in flight. Raises `TimeoutError` otherwise."""
+        asyncio.run(wait_until_settled(self.platform.database_urls, TIMEOUT_SECONDS))
+
+    def audit(self, *, allow_warnings: bool = False) -> AuditReport:
+        """Wait until the system has settled, and fail the test unless all invariants hold, as `dockyard audit` does.
+
+        The audit covers all data, including that of earlier tests. If several tests fail, look at the first one.
+
+        Args:
+            allow_warnings: Accept parked sagas, dead letters and forced operator actions. The report lists them.
+        """
+        __tracebackhide__ = True
+        invariants = self._description.load_invariants()
+        report = asyncio.run(audit(self.platform.database_urls, invariants, settle_seconds=TIMEOUT_SECONDS))
+        problems = [f"{item.rule}: {' '.join(item.ids)}: {item.message}" for item in report.violations]
+        problems += [f"still in flight: {work}: {count}" for work, count in report.in_flight.items()]
+        if not allow_warnings:
+            problems += [f"{item.kind}: {' '.join(item.ids)}: {item.message}" for item in report.warnings]
+        if problems:
+            pytest.fail("\n".join(["the audit failed:", *problems]))
+        return report
+
+    @contextmanager
+    def crash_at(self, service: str, point: str, *, audit: bool = True) -> Iterator[None]:
+        """Make a service kill itself with SIGKILL when the work that the `with` block starts reaches a crash point.
+
+        After the block, this waits until the service is ready again and the system has settled, and runs `audit`. The
+        test fails if the point was never reached.
+
+        Args:
+            service: The service to kill.
+            point: A name from `crash_points`, or one that the service declares with `dockyard.runtime.declare`. With
+                several comma-separated names, the service passes them in order and is killed at the last.
+            audit: False if the block finishes its work itself and leaves the system unsettled, for example with an open
+                hold. Then nothing waits for the system to settle, before or after the block.
+        """
+        if audit:
+            self.wait_until_settled()  # Otherwise the work of an earlier test could reach the point.
+        pid = self.platform.wait_ready(self._check_name(service), timeout_seconds=TIMEOUT_SECONDS)
+        restarts = self.platform.process_state(service).restarts
+        self._arm(service, point)
+        try:
+            yield
+            if audit:
+                self.wait_until_settled()
+            has_crashed = wait_until(
+                lambda: self.platform.process_state(service).restarts > restarts, self._clock, LATE_CRASH_SECONDS
+            )
+        finally:
+            self._arm(service, "")
+        if not has_crashed:
+            pytest.fail(f"{service} never reached the crash point {point}: check that the block runs that step")
+        self.platform.wait_ready(service, not_pid=pid, timeout_seconds=TIMEOUT_SECONDS)
+        if audit:
+            self.audit()
+
+    def _arm(self, service: str, point: str) -> None:
+        response = self.http(service, admin=True).put(FAILPOINT_PATH, params={"names": point})
+        if response.is_error:
+            pytest.fail(f"{service}: {response.json()['detail']}")
+
+    def _check_name(self, service: str) -> str:
+        if service not in self._description.services:
+            raise ValueError(
+                f"there is no service named {service}: choose from {', '.join(self._description.services)}"
+            )
+        return service
+
+
+@contextmanager
+def run_system(description: System) -> Iterator[RunningSystem]:
+    """Run a system in a temporary directory, with the settings for tests, for the duration of a `with` block."""
+    options = PlatformOptions(system=description, restart_delay_seconds_max=0.05)
+    for service in description.services:
+        options = options.with_settings(service, **TEST_SETTINGS)
+    with temporary_platform(options) as platform, ExitStack() as stack:
+        yield RunningSystem(description, platform, stack)
