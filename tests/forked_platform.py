@@ -5,28 +5,21 @@ modules. However, /proc does not show the arguments and environment of the forke
 """
 
 import asyncio
-import gc
 import os
-import runpy
-import signal
 import subprocess
 import sys
-import traceback
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import configure_logging
 from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.local.forked_module import run_module_and_exit
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.supervisor import Supervisor
 from tests.forked_service import context
-
-# Python ignores these signals at start-up, and `subprocess` resets them in its children.
-IGNORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
-HANDLED_SIGNALS = (signal.SIGCHLD, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
 
 
 def start(home: PlatformHomeDirectory, options: PlatformOptions) -> "Connection[object, str]":
@@ -83,42 +76,7 @@ class _ForkingPopen(subprocess.Popen[bytes]):
 
             def run_in_child() -> NoReturn:
                 prepare()
-                _run_module_and_exit(argv[3:], options["env"])
+                run_module_and_exit(argv[3:], options["env"])
 
             options["preexec_fn"] = run_in_child
         super().__init__(argv, **options)
-
-
-def _run_module_and_exit(argv: Sequence[str], environ: Mapping[str, str]) -> NoReturn:
-    """Run a module in a forked child as a new interpreter would, and then exit.
-
-    The objects inherited from the supervisor are neither used nor finalised.
-    """
-    gc.freeze()
-    signal.set_wakeup_fd(-1)
-    for number in HANDLED_SIGNALS:
-        signal.signal(number, signal.SIG_DFL)
-    for number in IGNORED_SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    # `Popen` in the parent blocks until its error pipe is closed, which exec would normally do.
-    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
-    gc.enable()
-    os.environ.clear()
-    os.environ.update(environ)
-    sys.path[:0] = filter(None, environ.get("PYTHONPATH", "").split(os.pathsep))
-    module = argv[0]
-    sys.argv = [*argv]
-    # `multiprocessing` replaced the supervisor's stdin.
-    sys.stdin = os.fdopen(0, closefd=False)
-    sys.modules.pop(module, None)
-    code = 0
-    try:
-        runpy.run_module(module, run_name="__main__", alter_sys=True)
-    except SystemExit as system_exit:
-        code = int(system_exit.code or 0)
-    except BaseException:  # noqa: BLE001  # this is the top level of the process
-        traceback.print_exc()
-        code = 1
-    sys.stdout.flush()
-    os._exit(code)

@@ -177,7 +177,7 @@ class RunningSystem:
 @contextmanager
 def run_system(description: System) -> Iterator[RunningSystem]:
     """Run a system in a temporary directory, with the settings for tests, for the duration of a `with` block."""
-    options = PlatformOptions(system=description, restart_delay_seconds_max=0.05)
+    options = PlatformOptions(system=description, fast_restarts=True)
     for service in description.services:
         options = options.with_settings(service, **TEST_SETTINGS)
     with temporary_platform(options) as platform, ExitStack() as stack:

@@ -7,9 +7,11 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
+from dockyard_cli.local.forked_module import preload_framework, run_module_and_exit
 from dockyard_cli.local.os_user import OsUser
 
 PR_SET_PDEATHSIG = 1
@@ -20,7 +22,7 @@ class ChildProcessCommand:
     """Program, environment and log file for starting a child process.
 
     Standard output and standard error are appended to `log`. The child receives `parent_death_signal` when its parent
-    exits.
+    exits. With `fork`, `argv` must be `python -P -m MODULE …`, and on Linux the module runs in a fork of this process.
     """
 
     argv: Sequence[str]
@@ -30,6 +32,7 @@ class ChildProcessCommand:
     directory: Path | None = None
     user: OsUser | None = None
     stdin: str | None = None
+    fork: bool = False
 
 
 def start_child(command: ChildProcessCommand) -> subprocess.Popen[bytes]:
@@ -37,7 +40,10 @@ def start_child(command: ChildProcessCommand) -> subprocess.Popen[bytes]:
 
     Ctrl-C in the terminal then reaches only the parent, which stops its children in order.
     """
-    user = command.user
+    user, hook = command.user, _parent_death_hook(command.parent_death_signal)
+    if command.fork and hook is not None:
+        preload_framework()
+        hook = partial(_run_forked, command, hook)
     with _open_log(command.log) as output:
         process = subprocess.Popen(
             [*command.argv],
@@ -50,14 +56,19 @@ def start_child(command: ChildProcessCommand) -> subprocess.Popen[bytes]:
             group=None if user is None else user.gid,
             extra_groups=None if user is None else [],
             process_group=0,
-            # The hook does only async-signal-safe work, and callers are single-threaded.
-            preexec_fn=_parent_death_hook(command.parent_death_signal),  # noqa: PLW1509
+            # Callers are single-threaded, so no lock is held across the fork.
+            preexec_fn=hook,  # noqa: PLW1509
         )
     if command.stdin is not None:
         assert process.stdin is not None
         with process.stdin:
             process.stdin.write(command.stdin.encode())
     return process
+
+
+def _run_forked(command: ChildProcessCommand, prepare: Callable[[], None]) -> None:
+    prepare()
+    run_module_and_exit(command.argv[3:], command.environ)
 
 
 def _open_log(log: Path) -> BinaryIO:

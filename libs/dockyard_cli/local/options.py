@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard_cli.client_tls import TLS_DIRECTORY_ENV
 from dockyard_cli.system import System
 
@@ -29,7 +28,8 @@ class PlatformOptions:
         otlp_endpoint: URL of an external OTLP collector.
         store_traces: True to run a local receiver that stores spans for `dockyard trace`.
         liveness_timeout_seconds: Time after which an unresponsive process is restarted.
-        restart_delay_seconds_max: Upper limit of the growing delay before a crashed process is restarted.
+        fast_restarts: For tests that crash services often: restart a process without backoff, and on Linux fork each
+            service from an interpreter that has already imported the framework.
         provision_only: True to set up only servers and databases. The caller starts the services.
         environ: Extra environment variables by service.
         environ_once: Like `environ`, but only for the first start, not for restarts.
@@ -47,7 +47,7 @@ class PlatformOptions:
     otlp_endpoint: str = ""
     store_traces: bool = False
     liveness_timeout_seconds: float = LIVENESS_TIMEOUT_SECONDS
-    restart_delay_seconds_max: float = RestartPolicy().delay_seconds_max
+    fast_restarts: bool = False
     provision_only: bool = False
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     environ_once: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

@@ -195,12 +195,14 @@ def service_spec(
     environ: Callable[[], Mapping[str, str]],
     processes: int = 1,
     disabled_safeguards: str = "",
+    *,
+    fork: bool = False,
 ) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
 
     `environ` is called at every start to get the environment variables. `processes` is the number of service processes
     that start concurrently, and scales the readiness timeout because they share the CPU. `disabled_safeguards` names
-    the safeguards to switch off; see `dockyard_cli.run_without_safeguards`.
+    the safeguards to switch off; see `dockyard_cli.run_without_safeguards`. For `fork`, see `PlatformOptions`.
     """
     module = (
         ["dockyard_cli.run_without_safeguards", service.package, disabled_safeguards]
@@ -222,6 +224,7 @@ def service_spec(
                 parent_death_signal=signal.SIGKILL,
                 environ=rolling_environ | dict(service.environ) | inherited_environ(os.environ) | dict(environ()),
                 directory=home.path,
+                fork=fork,
             )
         )
 

@@ -19,6 +19,7 @@ from functools import partial
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.process_liveness import identify_process
+from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.local import control_requests, logfiles, orphans, state
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
@@ -56,6 +57,7 @@ from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatform
 LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # Interval between attempts to write the state file after a failure.
 SAVE_RETRY_INTERVAL_SECONDS = 1.0
+FAST_RESTART_POLICY = RestartPolicy(delay_seconds_max=0.05)
 SERVER_STOP_STAGES = (("redis", "traces"), ("postgres",))
 SERVERS = frozenset({"redis", "postgres", "traces"})
 
@@ -249,6 +251,7 @@ class Supervisor:
                     partial(self._next_environ, name),
                     len(self._names),
                     self._options.disabled_safeguards.get(service_name(name), ""),
+                    fork=self._options.fast_restarts,
                 ),
             )
             for name in self._names
@@ -262,7 +265,7 @@ class Supervisor:
         return {**process_environ(name, self._state), **self._environ[name], **environ_once}
 
     def _start_monitor(self, group: asyncio.TaskGroup, spec: SupervisedProcessSpec) -> RestartingProcessMonitor:
-        policy = replace(spec.restart_policy, delay_seconds_max=self._options.restart_delay_seconds_max)
+        policy = FAST_RESTART_POLICY if self._options.fast_restarts else spec.restart_policy
         spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds, restart_policy=policy)
         monitor = self._monitors[spec.name] = RestartingProcessMonitor(
             spec, self._watcher, self._clock, self._on_change
