@@ -56,6 +56,7 @@ async def confirm(tx: Transaction, booking: ShipmentBooked) -> None:
 async def cancel(tx: Transaction, booking: ShipmentBooked) -> None:
     shipment = await tx.session.get_one(Shipment, booking.shipment_id, with_for_update=True)
     shipment.status = domain.status_after_cancel(shipment.status)
+    await _lock_zones(tx, {shipment.zone})  # Before the day, as a booking does, or the two could deadlock.
     day_key = (shipment.carrier_id, shipment.zone, shipment.ship_date)
     day = await tx.session.get_one(CapacityDay, day_key, with_for_update=True)
     day.booked -= shipment.parcels
@@ -65,7 +66,9 @@ async def cancel(tx: Transaction, booking: ShipmentBooked) -> None:
 async def find_booking(tx: Transaction) -> ShipmentBooked | None:
     """Find the shipment of an order that is cancelled after the framework has purged the booking's result."""
     shipment = await tx.session.scalar(select(Shipment).where(Shipment.transaction_id == tx.id))
-    return None if shipment is None or shipment.status == ShipmentStatus.CANCELLED else _to_booking(shipment)
+    if shipment is None or shipment.status == ShipmentStatus.CANCELLED or tx.step != BOOK_SHIPMENT.name:
+        return None
+    return _to_booking(shipment)
 
 
 @book.prefetch
@@ -76,12 +79,7 @@ async def locked_days(tx: Transaction, requests: Sequence[BookShipment]) -> dict
     """
     zones = {request.address.zone for request in requests}
     dates = domain.bookable_dates(tx.now.date(), service.settings.booking_window_days)
-    served = await tx.session.scalars(
-        select(CarrierZone)
-        .where(CarrierZone.zone.in_(zones))
-        .order_by(CarrierZone.zone, CarrierZone.carrier_id)
-        .with_for_update()
-    )
+    served = await _lock_zones(tx, zones)
     existing = await tx.session.scalars(
         select(CapacityDay).where(CapacityDay.zone.in_(zones), CapacityDay.ship_date.in_(dates)).with_for_update()
     )
@@ -90,6 +88,11 @@ async def locked_days(tx: Transaction, requests: Sequence[BookShipment]) -> dict
     for offer in served:
         days[offer.zone] += [known.get((offer.carrier_id, offer.zone, on)) or _add_day(tx, offer, on) for on in dates]
     return days
+
+
+async def _lock_zones(tx: Transaction, zones: set[str]) -> Sequence[CarrierZone]:
+    query = select(CarrierZone).where(CarrierZone.zone.in_(zones)).order_by(CarrierZone.zone, CarrierZone.carrier_id)
+    return (await tx.session.scalars(query.with_for_update())).all()
 
 
 def _add_day(tx: Transaction, offer: CarrierZone, ship_date: date) -> CapacityDay:

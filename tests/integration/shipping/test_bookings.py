@@ -164,6 +164,22 @@ async def test_booking_is_cancelled_once_after_its_idempotency_records_are_purge
     assert await status(shipping, "t1") == "cancelled"
 
 
+async def test_compensation_of_another_step_does_not_cancel_an_old_booking(shipping: RunningService) -> None:
+    await book(shipping, "t1")
+    await shipping.rows("INSERT INTO barrier_purge_watermark VALUES ('t0', 't9')")
+
+    assert await cancel(shipping, "t1", step="second-parcel") is None
+    assert await status(shipping, "t1") == "booked"
+
+
+async def test_cancel_locks_the_zone_before_its_day_as_a_booking_does(shipping: RunningService) -> None:
+    await book(shipping, "t1")
+    async with asyncio.TaskGroup() as group, shipping.locking("SELECT FROM carrier_zones FOR UPDATE"):
+        group.create_task(cancel(shipping, "t1"))
+        await shipping.wait_for_lock_waiter()
+        await shipping.rows("SELECT FROM capacity_days FOR UPDATE NOWAIT")
+
+
 async def test_choreographed_checkout_books_rejects_and_cancels(shipping: RunningService) -> None:
     def charged(order_id: str, zone: str) -> tuple[str, events.PaymentCharged]:
         return order_id, events.PaymentCharged(checkout=events.Checkout(order_id=order_id, ship_to=address(zone)))
