@@ -5,8 +5,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequen
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from sqlalchemy import text
+
 from dockyard.db.connection import Connection
-from dockyard.db.errors import DATABASE_ERRORS, is_connection_lost, translate_errors
+from dockyard.db.errors import DATABASE_ERRORS, DEADLOCK, LOCK_TIMEOUT, is_connection_lost, sqlstate, translate_errors
 from dockyard.telemetry.logs import get_logger
 
 if TYPE_CHECKING:
@@ -17,6 +19,12 @@ R = TypeVar("R")
 
 # Writes all items that were deferred to it with as few statements as possible. It may defer items to other writers.
 Writer = Callable[["UnitOfWork", list[T]], Awaitable[None]]
+
+# The equivalent of NOWAIT for every statement, including the ORM's.
+NO_WAIT_LOCK_TIMEOUT_MS = 2
+
+SELECT_LOCK_TIMEOUT = text("SELECT current_setting('lock_timeout')")
+SET_LOCK_TIMEOUT = text("SELECT set_config('lock_timeout', :timeout_ms, true)")
 
 log = get_logger(__name__)
 
@@ -85,7 +93,8 @@ class UnitOfWork:
         """Call `handler` for each item in order, and return each result or exception. A failed call writes nothing.
 
         The items share one savepoint and one flush. After a failure the savepoint is rolled back, and the items run
-        again in smaller groups. A handler can therefore run more than once.
+        again in smaller groups. A handler can therefore run more than once. After one wait for a lock has failed, the
+        remaining calls do not wait, so that a batch does not last one lock timeout per item.
 
         Args:
             items: The commands or events to handle.
@@ -96,8 +105,10 @@ class UnitOfWork:
         Raises:
             OSError: Or a database error, if the connection was lost.
         """
+        await self.flush()  # An error in earlier writes must reach the caller, and not count as an item's failure.
         outcomes: list[R | Exception] = []
         groups = deque([items])
+        lock_timeout_to_restore = None
         while groups:
             group = groups.popleft()
             results, error = await self._run_group(group, handler, prefetch) if group else ([], None)
@@ -107,6 +118,11 @@ class UnitOfWork:
                 outcomes.append(error)
             else:
                 groups.extendleft(reversed(_split(group, len(results))))
+            if groups and lock_timeout_to_restore is None and _is_failed_lock_wait(error):
+                lock_timeout_to_restore = await self.connection.scalar(SELECT_LOCK_TIMEOUT)
+                await self.connection.execute(SET_LOCK_TIMEOUT, {"timeout_ms": str(NO_WAIT_LOCK_TIMEOUT_MS)})
+        if lock_timeout_to_restore is not None:
+            await self.connection.execute(SET_LOCK_TIMEOUT, {"timeout_ms": lock_timeout_to_restore})
         return outcomes
 
     async def _run_group(
@@ -129,6 +145,10 @@ class UnitOfWork:
                 raise cause from None
             return results, error
         return results, None
+
+
+def _is_failed_lock_wait(error: Exception | None) -> bool:
+    return error is not None and sqlstate(error.__cause__) in (LOCK_TIMEOUT, DEADLOCK)
 
 
 def _split(group: Sequence[T], succeeded: int) -> list[Sequence[T]]:

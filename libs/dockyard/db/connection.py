@@ -9,6 +9,8 @@ from typing import Any, NoReturn
 import asyncpg
 from sqlalchemy import TextClause, event, exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
+from sqlalchemy.orm import ORMExecuteState, Session
+from sqlalchemy.sql.selectable import ForUpdateArg
 
 from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
@@ -23,6 +25,21 @@ NO_VALUES: Values = MappingProxyType({})
 LISTEN_PING_INTERVAL_SECONDS = 30.0
 # These are not planned, so they need no change of the planner settings.
 SAVEPOINT_COMMANDS = ("SAVEPOINT ", "RELEASE SAVEPOINT ", "ROLLBACK TO SAVEPOINT ")
+
+
+class _SharedSession(Session):
+    """A session that several handlers may use in turn, in a transaction that it does not own."""
+
+    def commit(self) -> None:
+        """Only flush. A real commit would release the savepoint that undoes a failed handler's writes."""
+        self.flush()
+
+
+@event.listens_for(_SharedSession, "do_orm_execute")
+def _refresh_locked_rows(state: ORMExecuteState) -> None:
+    """Make a locking query overwrite objects that are already loaded, as they may have changed before the lock."""
+    if state.is_select and any(isinstance(part, ForUpdateArg) for part in state.statement.get_children()):
+        state.update_execution_options(populate_existing=True)
 
 
 class Connection:
@@ -51,11 +68,17 @@ class Connection:
 
         It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes,
         and `session.rollback()` aborts the whole transaction; use `session.begin_nested()` to undo part of it.
+        A query with `with_for_update` refreshes the objects that it locks.
         """
         if self._transaction is None:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
         if self._session is None:
-            self._session = AsyncSession(self._pooled, expire_on_commit=False, join_transaction_mode="rollback_only")
+            self._session = AsyncSession(
+                self._pooled,
+                sync_session_class=_SharedSession,
+                expire_on_commit=False,
+                join_transaction_mode="rollback_only",
+            )
             event.listen(self._pooled.sync_connection, "before_cursor_execute", self._restore_planner)
             event.listen(self._pooled.sync_connection, "rollback_savepoint", self._forget_planner_settings)
         return self._session
@@ -85,10 +108,19 @@ class Connection:
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
-        """Run the block in a SQL savepoint, so that an exception rolls back only the block's own work."""
-        async with self.session.begin_nested():
+        """Run the block in a SQL savepoint, so that an exception rolls back only the block's own work.
+
+        Raises:
+            RuntimeError: If the block ends normally although its work has been rolled back.
+        """
+        async with self.session.begin_nested() as savepoint:
             await self.session.connection()  # The session would otherwise send SAVEPOINT only with its first query.
             yield
+            if not savepoint.is_active:
+                raise RuntimeError(
+                    "the writes were rolled back, because the session was closed or a failed flush was ignored;"
+                    " use `session.begin_nested()` to recover from a database error"
+                )
 
     def prepare_as(self, gid: str) -> None:
         """Make the open transaction end with a two-phase PREPARE TRANSACTION under the id `gid`, instead of COMMIT."""

@@ -4,10 +4,9 @@ import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, TypeVar
 
-from sqlalchemy import text
 from sqlalchemy.exc import StatementError
 
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.core.unit_of_work import NO_WAIT_LOCK_TIMEOUT_MS, SET_LOCK_TIMEOUT, UnitOfWork
 from dockyard.db.database import SHORT_LOCK_TIMEOUT_MS
 from dockyard.errors import LockTimeoutError
 from dockyard.payloads import Codec
@@ -15,12 +14,6 @@ from dockyard.transaction import Transaction
 
 T = TypeVar("T")
 R = TypeVar("R")
-
-# How long a handler waits for a row lock before its command leaves the batch and waits on its own. This is the
-# equivalent of NOWAIT for every statement, including the ORM's.
-NO_WAIT_LOCK_TIMEOUT_MS = 2
-
-SET_LOCK_TIMEOUT = text("SELECT set_config('lock_timeout', :timeout_ms, true)")
 
 
 class Prefetch(Generic[T]):
