@@ -98,8 +98,11 @@ def known_result(verdict: BarrierVerdict) -> StoredResult | DockyardError | None
             return NO_EFFECT
         case KeyReusedVerdict():
             return key_reused_error()
-        case FirstAttemptVerdict(do_result=stored) if stored is not None and StoredResult.decode(stored).code:
-            return NO_EFFECT  # The action was rejected, so there is nothing to compensate.
+        case FirstAttemptVerdict(do_result=stored) if (
+            stored is not None and StoredResult.decode(stored).payload is None
+        ):
+            # Nothing to compensate: the action was rejected, or the record only binds a client's key to a request.
+            return NO_EFFECT
         case FirstAttemptVerdict() | InProgressVerdict():
             return None
 

@@ -61,9 +61,8 @@ SELECT_OLD_COORDINATED = text(
 )
 # Scans the next old keys after `:after`, and returns the number deleted and the age that the scan has reached.
 #
-# An action without a transaction id uses its idempotency key as one. Unless it was rejected, the key is retained,
-# because the action can still be compensated under that id. A stored rejection starts with its code. It is not parsed,
-# since PostgreSQL's JSON parser fails on a NUL character in the message.
+# An action without a transaction id uses its idempotency key as one. Such a key is retained: the action can still be
+# compensated under that id, and even after a rejection the service's tables or an outside system may know the id.
 DELETE_OLD_KEYS = text(
     """
     WITH scanned AS (
@@ -75,8 +74,7 @@ DELETE_OLD_KEYS = text(
         SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
          WHERE NOT EXISTS (
                SELECT FROM barrier AS done
-                WHERE done.transaction_id = barrier.transaction_id AND done.inserted_by = 'do' AND done.action <> ''
-                  AND position('{"code"'::bytea IN done.result) IS DISTINCT FROM 1)
+                WHERE done.transaction_id = barrier.transaction_id AND done.inserted_by = 'do' AND done.action <> '')
            FOR UPDATE OF barrier SKIP LOCKED
     ), deleted AS (
         DELETE FROM barrier USING old

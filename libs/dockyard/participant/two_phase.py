@@ -9,6 +9,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.errors import InvalidRequestError, UnavailableError
+from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
 from dockyard.participant.holds import add_holds
@@ -75,7 +76,8 @@ class TwoPhaseResource:
     async def finish(self, command: ActionCommand, *, wait_for_locks: bool) -> None:
         """Commit or roll back the prepared transaction of a confirm or a compensation, if there is one."""
         if command.operation is Operation.CONFIRM:
-            await self._manager.commit(_prepared_name(command))
+            if await self._manager.commit(_prepared_name(command)):
+                self._context.get(Publisher).wake_relay()
         else:
             await self._manager.roll_back(_prepared_name(command), wait_for_locks=wait_for_locks)
 

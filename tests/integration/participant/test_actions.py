@@ -7,6 +7,7 @@ import pytest
 
 from dockyard import Action, InvalidRequestError, RejectedError, Service, Transaction
 from dockyard.errors import IdempotencyKeyReusedError, StartupError
+from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import ExecutionMode, Operation
 from dockyard.participant.runtime import ParticipantRuntime
@@ -203,6 +204,24 @@ async def test_own_api_shares_idempotency_with_coordinators_and_binds_keys(hotel
     assert await reserve.undo("t1", key="k1") == reservation
     assert await reserve.undo("key:k2") == Reservation("alpha", 1, 8)
     assert await free(hotels) == [10, 10]
+
+
+async def test_key_that_is_only_bound_to_a_transaction_has_nothing_to_undo(hotels: RunningService) -> None:
+    await reserve(Rooms(), transaction_id="t1", key="k1")
+
+    assert await reserve.undo("key:k1") is None
+    assert await phases(hotels) == ["act"]
+
+
+async def test_commit_of_a_prepared_transaction_wakes_the_outbox_relay(
+    hotels: RunningService, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    woken = asyncio.Event()
+    monkeypatch.setattr(hotels.context.get(Publisher), "wake_relay", woken.set)
+    await hotels.execute(RESERVE, "t1", Rooms(), mode=PREPARE)
+    await hotels.execute(RESERVE, "t1", None, CONFIRM, mode=PREPARE)
+
+    assert woken.is_set()
 
 
 async def test_missing_handlers_are_named_in_the_error(hotels: RunningService) -> None:

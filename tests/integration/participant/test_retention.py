@@ -191,7 +191,7 @@ async def test_concurrent_purges_skip_locked_rows(hotels: RunningService, backlo
     assert await stored_ids(hotels) == {backlog[0]}
 
 
-async def test_old_keys_are_purged_unless_an_action_can_be_compensated_by_them(hotels: RunningService) -> None:
+async def test_old_keys_are_purged_unless_they_are_the_transaction_id_of_an_action(hotels: RunningService) -> None:
     await together(
         reserve(Rooms(), key="done"),
         reserve(Rooms(count=99), key="rejected"),
@@ -203,7 +203,7 @@ async def test_old_keys_are_purged_unless_an_action_can_be_compensated_by_them(h
     await walk_in(Rooms(), key="recent")
     await hotels.context.get(start_key_purge).run_once()
 
-    assert await stored_ids(hotels) == {"key:done", "key:recent", "t1"}
+    assert await stored_ids(hotels) == {"key:done", "key:rejected", "key:recent", "t1"}
     assert await reserve.undo("key:done") is not None
 
 

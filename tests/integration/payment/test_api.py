@@ -9,11 +9,12 @@ from dockyard.db import find_schema_differences
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
 from dockyard.grpc.client import call_unary
 from dockyard.http import encode_page_token
+from dockyard.participant.retention import start_key_purge
 from dockyard.runtime import generate_key_pair
 from dockyard.v1 import participant_pb2
 from payment.domain import derive_payment_id
 from payment.models import Base
-from payment.service import MIGRATIONS
+from payment.service import MIGRATIONS, service
 from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
@@ -112,6 +113,16 @@ async def test_a_charge_is_refunded_after_its_idempotency_record_was_purged(
         await rows(payment.database_url, "DELETE FROM barrier")
         assert (await post(payment, "/v1/transactions/t1/refund", key=key)).json()["amount"]["minor_units"] == 4900
     assert await provider_net_amounts(psp) == [0]
+
+
+async def test_the_key_of_a_declined_payment_is_not_purged(payment: PaymentApiClients) -> None:
+    """The key is the payment's transaction id, and the payment and the provider both still know it."""
+    body = payment_body() | {"card_token": "tok_declined"}
+    declined = await post(payment, "/v1/payments", body)
+    await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '1 year'")
+    await service.context.get(start_key_purge).run_once()
+
+    assert (await post(payment, "/v1/payments", body)).json()["code"] == declined.json()["code"]
 
 
 async def test_the_models_match_the_migrations(make_database: DatabaseFactory) -> None:
