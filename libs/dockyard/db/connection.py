@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Any, NoReturn
 
 import asyncpg
-from sqlalchemy import TextClause, event, exc
+from sqlalchemy import Select, TextClause, event, exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
 from sqlalchemy.orm import ORMExecuteState, Session
 from sqlalchemy.sql.selectable import ForUpdateArg
@@ -38,7 +38,8 @@ class _SharedSession(Session):
 @event.listens_for(_SharedSession, "do_orm_execute")
 def _refresh_locked_rows(state: ORMExecuteState) -> None:
     """Make a locking query overwrite objects that are already loaded, as they may have changed before the lock."""
-    if state.is_select and any(isinstance(part, ForUpdateArg) for part in state.statement.get_children()):
+    query = state.statement
+    if isinstance(query, Select) and any(isinstance(part, ForUpdateArg) for part in query.get_children()):
         state.update_execution_options(populate_existing=True)
 
 
