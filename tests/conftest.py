@@ -146,7 +146,6 @@ ALLOWED_SKIP_REASONS = frozenset(
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
     "tests/faults/",
-    "tests/add_service_example/",
     "tests/integration/coordination/",
     "tests/conformance/test_lease_store.py",
     "tests/simulation/",

@@ -12,7 +12,7 @@ Example::
     HOTEL_ID.check("hotel_id", value)                 # anywhere else
 
 A gRPC string field without a declared constraint may hold 4,096 characters, and no control characters other than tabs
-and line breaks. See ADR 14.
+and line breaks. See ADR 39.
 """
 
 import re

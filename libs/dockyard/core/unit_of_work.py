@@ -1,4 +1,4 @@
-"""The unit of work: one database transaction that a batch of handlers shares (group commit). See ADR 7."""
+"""The unit of work: one database transaction that a batch of handlers shares (group commit). See ADR 40."""
 
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
