@@ -44,4 +44,4 @@ def test_an_excerpt_has_only_lines_of_its_file_in_their_order(path: str, code: s
 
 def test_the_table_lists_exactly_the_everyday_names() -> None:
     first_cells = re.findall(r"^\| (`.*?) \|", GUIDE.partition("## What is public")[2], re.MULTILINE)
-    assert set(re.findall(r"\w+", " ".join(first_cells))) == set(dockyard.__all__)
+    assert set(re.findall(r"\w+", " ".join(first_cells))) == set(vars(dockyard)["__all__"])
