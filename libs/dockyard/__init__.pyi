@@ -1,4 +1,5 @@
 from .core.context import ServiceContext as ServiceContext
+from .core.execution_mode import ExecutionMode as ExecutionMode
 from .errors import ConflictError as ConflictError
 from .errors import DockyardError as DockyardError
 from .errors import InDoubtError as InDoubtError
@@ -9,14 +10,19 @@ from .errors import UnavailableError as UnavailableError
 from .eventsourcing.aggregate import Aggregate as Aggregate
 from .eventsourcing.events import RecordedEvent as RecordedEvent
 from .eventsourcing.events import event as event
+from .eventsourcing.repository import Repository as Repository
+from .http.app import IdempotencyKey as IdempotencyKey
 from .messaging.topics import Topic as Topic
 from .participant.action import Action as Action
+from .participant.audit_trail import ActionLabels as ActionLabels
 from .participant.external.functions import ExternalCall as ExternalCall
+from .resilience.admission_http import rate_limit as rate_limit
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .saga.builder import Saga as Saga
 from .saga.coordinator import Coordinator as Coordinator
 from .saga.definition import RetryPolicy as RetryPolicy
 from .saga.run import SagaRun as SagaRun
+from .saga.run import SagaStatus as SagaStatus
 from .service.service import Resource as Resource
 from .service.service import Service as Service
 from .transaction import Transaction as Transaction

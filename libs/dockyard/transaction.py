@@ -7,13 +7,13 @@ from typing import Any, TypeVar
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.messaging.publisher import Publisher
 from dockyard.messaging.topics import Topic
-from dockyard.participant.barrier import ExecutionMode
 from dockyard.telemetry.tracing import current_traceparent
 
 A = TypeVar("A", bound=Aggregate)

@@ -12,9 +12,9 @@ from opentelemetry.trace import Span, SpanKind
 from sqlalchemy import select
 from sqlalchemy.dialects.postgresql import insert
 
-from dockyard import ExternalCall, InvalidRequestError, RejectedError, Transaction
+from dockyard import ExecutionMode, ExternalCall, InvalidRequestError, RejectedError, Transaction
 from dockyard.grpc import to_message
-from dockyard.participant import ActionLabels, ExecutionMode, ManualActionRequiredError
+from dockyard.participant import ActionLabels, ManualActionRequiredError
 from dockyard.runtime import DecryptionError, is_encrypted
 from dockyard.telemetry import child_span, names
 from payment import domain

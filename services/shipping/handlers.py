@@ -7,9 +7,9 @@ from datetime import date
 from sqlalchemy import func, select, update
 from sqlalchemy.dialects.postgresql import insert
 
-from dockyard import InvalidRequestError, NotFoundError, Transaction
+from dockyard import ExecutionMode, InvalidRequestError, NotFoundError, Transaction
 from dockyard.grpc import to_message
-from dockyard.participant import ActionLabels, ExecutionMode
+from dockyard.participant import ActionLabels
 from shipping import domain
 from shipping.domain import ShipmentStatus
 from shipping.models import CapacityDay, Carrier, CarrierZone, Shipment

@@ -68,7 +68,6 @@ def test_no_exported_name_is_hidden_by_a_module(package: str) -> None:
             assert defining_file(package, name).stem == name and inspect.ismodule(getattr(import_module(package), name))
 
 
-@pytest.mark.xfail(reason="the shop is still being moved out of the libraries", strict=False)
 def test_the_libraries_do_not_mention_the_shop() -> None:
     texts = {path: text for path, text in text_files() if path.startswith("libs/dockyard")}
     assert "libs/dockyard/errors.py" in texts

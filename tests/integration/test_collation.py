@@ -3,14 +3,12 @@
 The test databases use such a collation if the server supports one.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 
 import asyncpg
 import httpx
 import pytest
 
-from dockyard.db.database import Database
 from inventory.main import service as inventory
 from inventory.products import list_products
 from shipping.main import service as shipping
@@ -50,13 +48,6 @@ async def seed_database(make_database: DatabaseFactory, service: str) -> str:
         await connection.executemany(statement, [(item,) for item in IDS])
     await connection.close()
     return url
-
-
-@asynccontextmanager
-async def seeded_database(make_database: DatabaseFactory, service: str) -> AsyncIterator[Database]:
-    database = Database.open(await seed_database(make_database, service), 2, "test")
-    yield database
-    await database.close()
 
 
 async def fetch_all_pages(page: PageFetcher) -> list[str]:

@@ -3,7 +3,6 @@ from .batch_sql import RowLockingQuery as RowLockingQuery
 from .batch_sql import bigint_arrays as bigint_arrays
 from .batch_sql import boolean_arrays as boolean_arrays
 from .batch_sql import bytea_arrays as bytea_arrays
-from .batch_sql import date_arrays as date_arrays
 from .batch_sql import integer_arrays as integer_arrays
 from .batch_sql import text_arrays as text_arrays
 from .batch_sql import timestamp_arrays as timestamp_arrays
@@ -14,6 +13,5 @@ from .database import Database as Database
 from .postgres import connect as connect
 from .purge import PurgeTask as PurgeTask
 from .purge import purge_by_id_range as purge_by_id_range
-from .schema import SchemaMismatchError as SchemaMismatchError
 from .schema import find_schema_differences as find_schema_differences
 from .schema import migrate as migrate

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any
 
-from sqlalchemy import BigInteger, BindParameter, Boolean, Date, Integer, LargeBinary, Text, bindparam, text
+from sqlalchemy import BigInteger, BindParameter, Boolean, Integer, LargeBinary, Text, bindparam, text
 from sqlalchemy.dialects.postgresql import ARRAY, TIMESTAMP
 
 from dockyard.db.connection import Connection
@@ -43,11 +43,6 @@ def boolean_arrays(*names: str) -> BindParameters:
 def timestamp_arrays(*names: str) -> BindParameters:
     """Return a SQL bind parameter of type `timestamptz[]` for each name."""
     return [bindparam(name, type_=ARRAY(TIMESTAMP(timezone=True))) for name in names]
-
-
-def date_arrays(*names: str) -> BindParameters:
-    """Return a SQL bind parameter of type `date[]` for each name."""
-    return [bindparam(name, type_=ARRAY(Date)) for name in names]
 
 
 class RowLockingQuery:

@@ -31,7 +31,7 @@ from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
 from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
 
 SCHEMA_PREFIX = "rebuilding_"
@@ -45,7 +45,7 @@ SWAP_LOCK_TIMEOUT_MS = 50
 AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP = (
     f"rebuild.{point}" for point in ("after-start", "after-batch", "before-swap", "after-swap")
 )
-declare(AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP)
+declare_failpoints(AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP)
 
 log = get_logger(__name__)
 

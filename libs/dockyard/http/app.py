@@ -64,8 +64,6 @@ _PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.
 _monotonic = SystemClock().monotonic
 
 ReadinessCheck = Callable[[], Awaitable[None]]
-# An alias for modules that pass routers along without importing FastAPI.
-Router = APIRouter
 
 
 def create_app(

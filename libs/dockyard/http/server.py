@@ -1,4 +1,4 @@
-"""The HTTP server: stock uvicorn, running in the service's event loop beside gRPC (ADR 36)."""
+"""The HTTP server: unmodified uvicorn, running in the service's event loop beside gRPC (ADR 36)."""
 
 import asyncio
 import signal

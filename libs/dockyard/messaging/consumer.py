@@ -21,7 +21,7 @@ from dockyard.messaging.stream_partitioning import subscribed_streams, topic_of
 from dockyard.messaging.topics import Topic
 from dockyard.messaging.tracing import process_spans
 from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.retry_loop import retry_forever
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
@@ -79,7 +79,7 @@ class Consumer:
         inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
     ) -> None:
         group = topic.consumer_group(subscriber)
-        declare(*consumer_failpoints(group))
+        declare_failpoints(*consumer_failpoints(group))
         self.task_name = f"Consumer {group}"
         self._database = database
         self._broker = broker

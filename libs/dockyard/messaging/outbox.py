@@ -38,19 +38,14 @@ class Outbox:
     does not depend on other transactions.
 
     A transaction may otherwise start early, stay open for a long time, or be prepared. It delays only its own events.
-
-    Attributes:
-        has_events: True once an event has been added, so the relay should be woken after the commit.
     """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self.has_events = False
 
     async def add(self, events: Sequence[OutgoingEvent]) -> None:
         """Insert events into the outbox table, to be published in the given order after the commit."""
         if events:
-            self.has_events = True
             await self._connection.execute(INSERT_EVENTS, to_insert_params(events))
 
 

@@ -21,7 +21,7 @@ from dockyard.messaging.topics import Topic
 from dockyard.messaging.tracing import start_publish_span
 from dockyard.runtime import lag_registry
 from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.retry_loop import retry_forever
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
@@ -46,7 +46,7 @@ RECONCILE_RETRY_DELAY_SECONDS = 0.1
 UNREAD_EVENTS_MAX = 100_000
 
 BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"
-declare(BEFORE_PUBLISH, AFTER_PUBLISH)
+declare_failpoints(BEFORE_PUBLISH, AFTER_PUBLISH)
 
 log = get_logger(__name__)
 

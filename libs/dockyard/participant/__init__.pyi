@@ -1,7 +1,6 @@
 from .action import Action as Action
 from .action_handler import ActionHandler as ActionHandler
 from .audit_trail import ActionLabels as ActionLabels
-from .barrier import ExecutionMode as ExecutionMode
 from .batch_action import ActionBatch as ActionBatch
 from .batch_action import BatchActionHandler as BatchActionHandler
 from .batch_action import BatchItem as BatchItem

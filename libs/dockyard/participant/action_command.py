@@ -6,9 +6,10 @@ from typing import Any
 from msgspec.structs import replace
 from opentelemetry.context import Context, get_current
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation, build_claim_request
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation, build_claim_request
 from dockyard.telemetry.tracing import current_traceparent, use_context
 from dockyard.transaction import Transaction
 

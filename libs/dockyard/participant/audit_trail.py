@@ -11,8 +11,9 @@ from typing import Any
 
 from sqlalchemy import text
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.connection import Connection
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.postgres_barrier import may_be_purged_sql
 from dockyard.participant.results import StoredResult
 

@@ -18,6 +18,7 @@ from typing import Protocol
 
 import msgspec
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.validation import KEYWORD, TRANSACTION_ID
 
 
@@ -27,20 +28,6 @@ class Operation(StrEnum):
     DO = "do"
     UNDO = "undo"
     CONFIRM = "confirm"
-
-
-class ExecutionMode(StrEnum):
-    """The ways in which a service can apply its part of a distributed transaction: at once, reserved or prepared.
-
-    Attributes:
-        IMMEDIATE: The action takes effect at once, as in a saga.
-        RESERVE: The action creates a hold that is later confirmed or cancelled (TCC).
-        PREPARE: The action stays in a prepared transaction until commit or rollback (two-phase commit).
-    """
-
-    IMMEDIATE = "immediate"
-    RESERVE = "reserve"
-    PREPARE = "prepare"
 
 
 class BarrierKey(msgspec.Struct, frozen=True, order=True):

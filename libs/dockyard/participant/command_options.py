@@ -4,7 +4,7 @@ import math
 
 import msgspec
 
-from dockyard.participant.barrier import ExecutionMode
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.resilience.deadline import Deadline
 
 

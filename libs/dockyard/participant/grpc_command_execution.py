@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from opentelemetry.context import Context, get_current
 from opentelemetry.trace import SpanKind
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -18,7 +19,7 @@ from dockyard.errors import (
     ceil_ms,
 )
 from dockyard.grpc.validation import validate_message
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.command_options import CommandOptions
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import SystemClock

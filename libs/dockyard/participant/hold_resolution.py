@@ -9,10 +9,11 @@ from typing import Any
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import UnavailableError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.hold_resolver import ExpiredHoldResolver
 from dockyard.participant.transaction_outcome import TransactionOutcome

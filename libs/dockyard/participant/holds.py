@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import ExecutionMode
 
 # Only a prepare can find a row: that of an earlier attempt whose transaction was then not prepared.
 UPSERT_HOLDS = text(

@@ -16,7 +16,7 @@ from dockyard.db.connection import Connection, quote_literal
 from dockyard.db.database import LOCK_TIMEOUT_MS, Database
 from dockyard.db.errors import sqlstate
 from dockyard.errors import OverloadedError, RejectedError, UnavailableError
-from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 
 R = TypeVar("R")
 
@@ -29,7 +29,7 @@ PREPARED_TRANSACTION_BUSY = "55000"  # Another session is committing or rolling 
 
 BEFORE_PREPARE, AFTER_PREPARE = "twophase.before-prepare", "twophase.after-prepare"
 BEFORE_COMMIT, AFTER_COMMIT = "twophase.before-commit", "twophase.after-commit"
-declare(BEFORE_PREPARE, AFTER_PREPARE, BEFORE_COMMIT, AFTER_COMMIT)
+declare_failpoints(BEFORE_PREPARE, AFTER_PREPARE, BEFORE_COMMIT, AFTER_COMMIT)
 
 SELECT_MAX_PREPARED = text("SELECT current_setting('max_prepared_transactions')::int")
 # Sets the transaction's lock timeout, and returns whether an earlier attempt has prepared it.

@@ -10,17 +10,12 @@ from typing import Any, Generic, TypeGuard, TypeVar
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import RejectedError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import (
-    BarrierVerdict,
-    ExecutionMode,
-    FirstAttemptVerdict,
-    InProgressVerdict,
-    Operation,
-)
+from dockyard.participant.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.holds import add_holds, delete_holds, lock_holds, step_columns
 from dockyard.participant.registered_action import RegisteredAction

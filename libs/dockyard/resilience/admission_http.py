@@ -28,28 +28,6 @@ Dependency = Callable[..., Awaitable[None]]
 RateLimit = str | RateLimitPolicy
 
 
-def add_admission_control(
-    app: FastAPI,
-    rate_limiter: RateLimiter,
-    controller: AdmissionController | None = None,
-    *,
-    reject_early: Collection[str] = (),
-) -> None:
-    """Set up a FastAPI application for load shedding and for the `rate_limit` and `priority` dependencies.
-
-    Args:
-        app: The application, before it serves requests.
-        rate_limiter: Stores the quotas for `rate_limit`.
-        controller: Reports whether the service is overloaded. Without one, no request is shed.
-        reject_early: The operations that take a slot from the controller, such as ``"POST /trips"``, without path
-            parameters. If the controller would reject them, they are rejected before routing and parsing.
-    """
-    app.state.rate_limiter = rate_limiter
-    app.state.admission_controller = controller
-    if controller is not None:
-        app.add_middleware(EarlyRejectionMiddleware, reject_early)
-
-
 def get_admission_controller(app: FastAPI) -> AdmissionController:
     """Return an application's admission controller. If it has none, give it one with the default limits."""
     if getattr(app.state, "admission_controller", None) is None:

@@ -9,13 +9,11 @@ from .envelope_encryption import EnvelopeDecryptor as EnvelopeDecryptor
 from .envelope_encryption import EnvelopeEncryptor as EnvelopeEncryptor
 from .envelope_encryption import generate_key_pair as generate_key_pair
 from .envelope_encryption import is_encrypted as is_encrypted
-from .failpoints import declare as declare
+from .failpoints import declare_failpoints as declare_failpoints
 from .failpoints import failpoint as failpoint
 from .lag_registry import reported_lags as reported_lags
 from .redis_client import open_redis as open_redis
 from .request_context import Priority as Priority
 from .request_context import RequestContext as RequestContext
 from .request_context import current_request as current_request
-from .request_context import use_request_context as use_request_context
 from .retry_loop import retry_forever as retry_forever
-from .single_flight import SingleFlight as SingleFlight

@@ -12,7 +12,7 @@ _declared: dict[str, None] = {}
 _armed: list[str] = []
 
 
-def declare(*names: str) -> None:
+def declare_failpoints(*names: str) -> None:
     """Register the names of failpoints (places where a test can kill the process), so tests can list them."""
     _declared.update(dict.fromkeys(names))
 

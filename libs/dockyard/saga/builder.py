@@ -10,8 +10,8 @@ import msgspec
 import pydantic
 from google.protobuf.message import Message
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import ExecutionMode
 from dockyard.payloads import Codec
 from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, compile_saga
 from dockyard.saga.definition import InvalidSagaDefinitionError, RetryPolicy, StepKind

@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.saga.definition import SagaCommand
 from dockyard.saga.run import SagaRun, transaction_id_of
 from dockyard.transaction import Transaction

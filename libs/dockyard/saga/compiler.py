@@ -10,7 +10,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.core.execution_mode import ExecutionMode
+from dockyard.participant.barrier import Operation
 from dockyard.payloads import Codec
 from dockyard.saga.calls import Decision, LocalCall, Prefetch, RemoteCall, RunFactory
 from dockyard.saga.definition import NOTHING_TO_UNDO, InvalidSagaDefinitionError, RetryPolicy, SagaPlan, Step, StepKind

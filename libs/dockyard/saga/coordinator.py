@@ -8,12 +8,13 @@ from typing import Any, TypeVar
 from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, literal_column, select, table
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import InDoubtError
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.resilience.deadline import Deadline
-from dockyard.runtime.failpoints import declare
+from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.ids import is_sortable_id
 from dockyard.saga.admin.service import TransactionAdmin
 from dockyard.saga.admin.types import Timeline, TransactionSource
@@ -55,7 +56,7 @@ def compile_sagas(sagas: Sequence[Saga[Any]]) -> dict[tuple[str, int], CompiledS
         if (saga.name, saga.version) in compiled:
             raise InvalidSagaDefinitionError(f"version {saga.version} of saga {saga.name} is declared twice")
         compiled[saga.name, saga.version] = saga.compile()
-        declare(*saga_failpoints(compiled[saga.name, saga.version].plan))
+        declare_failpoints(*saga_failpoints(compiled[saga.name, saga.version].plan))
     return compiled
 
 

@@ -14,8 +14,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 
 ATTEMPTS_MAX = 1000
 DURATION_SECONDS_MAX = 3600.0

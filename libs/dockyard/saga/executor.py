@@ -28,7 +28,7 @@ from dockyard.errors import ConflictError, DockyardError, InDoubtError, Overload
 from dockyard.participant.barrier import Operation
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
-from dockyard.runtime.failpoints import declare, failpoint
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
 from dockyard.saga.definition import SagaCommand, SagaPlan, Step
 from dockyard.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
@@ -163,7 +163,7 @@ class SagaExecutor:
         committer: LocalStepCommitter | None = None,
     ) -> None:
         for saga in sagas.values():
-            declare(*saga_failpoints(saga))
+            declare_failpoints(*saga_failpoints(saga))
             for outcome in (COMPLETED, COMPENSATED, PARKED):
                 metrics.SAGAS_FINISHED.labels(saga.name, outcome)
         for reason in (LEASE_EXPIRED, TAKEN_OVER):

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -19,7 +20,7 @@ from dockyard.errors import (
 )
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.grpc_command_execution import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.deadline import Deadline

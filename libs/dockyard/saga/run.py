@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Generic, TypeVar
 
-from dockyard.participant.barrier import ExecutionMode
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.payloads import Codec
 
 InputT = TypeVar("InputT")

@@ -5,8 +5,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, get_type_hints
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.payloads import Codec
 from dockyard.saga.calls import ExternalCall, LocalCall, Prefetch, RemoteCall, RunFactory
 from dockyard.saga.definition import CommandFactory, InvalidSagaDefinitionError, RetryPolicy, StepKind

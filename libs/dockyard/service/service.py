@@ -63,7 +63,7 @@ from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.batching import LingerPolicy
 from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.failpoints import declare
+from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga.admin.grpc_api import TRANSACTION_SERVICE, TransactionServicer
@@ -168,7 +168,7 @@ class Service(Generic[S]):
         self.resource(self._messaging.start)
         self._serve_dead_letters()
         self.resource(self._reset_load_protection)
-        declare(*commit_failpoints(name))
+        declare_failpoints(*commit_failpoints(name))
 
     @property
     def context(self) -> ServiceContext:

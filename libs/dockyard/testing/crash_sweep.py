@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from dockyard.core.context import commit_failpoints
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.core.execution_mode import ExecutionMode
+from dockyard.participant.barrier import Operation
 from dockyard.participant.prepared_transactions import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
 from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga

@@ -12,9 +12,9 @@ from typing import Any
 
 import grpc
 
-from dockyard import Action
+from dockyard import Action, ExecutionMode
 from dockyard.errors import RequestInProgressError
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO
 from dockyard.v1 import participant_pb2

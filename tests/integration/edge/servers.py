@@ -1,9 +1,7 @@
 """Context managers that run HTTP and gRPC servers on real sockets for tests."""
 
 import asyncio
-import gc
 import socket
-import warnings
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 
@@ -15,7 +13,7 @@ from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import create_server
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
-from dockyard.service.serve import BackgroundTask, ServiceComponents
+from dockyard.service.serve import ServiceComponents
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HTTP_OPTIONS = HttpServerOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)
@@ -70,48 +68,6 @@ async def serve_admin(components: ServiceComponents) -> AsyncIterator[tuple[http
             yield client, peer
     finally:
         await server.stop(0)
-
-
-@asynccontextmanager
-async def serve_components(
-    components: ServiceComponents, options: HttpServerOptions = HTTP_OPTIONS
-) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """Run a service's APIs and background tasks, and yield an HTTP client and a gRPC channel.
-
-    Work in flight is drained on exit, as in a graceful shutdown.
-    """
-    assert components.grpc is not None
-    server, _ = components.grpc
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(_run(task)) for task in components.background_tasks]
-            try:
-                async with (
-                    serve_http(components.app, options) as client,
-                    create_channel(f"127.0.0.1:{port}") as peer,
-                ):
-                    yield client, peer
-            finally:
-                for task in tasks:
-                    task.cancel()
-    finally:
-        await server.stop(0)
-        for drain in components.drain:
-            await drain()
-        _collect_leaked_connections()
-
-
-def _collect_leaked_connections() -> None:
-    """Garbage-collect, without a warning, connections leaked by tasks that were cancelled while connecting."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", ResourceWarning)
-        gc.collect()
-
-
-async def _run(task: BackgroundTask) -> None:
-    await task()
 
 
 @contextmanager

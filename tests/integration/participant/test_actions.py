@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from dockyard import Action, InvalidRequestError, RejectedError, Service, Transaction
+from dockyard import Action, ExecutionMode, InvalidRequestError, RejectedError, Service, Transaction
 from dockyard.errors import IdempotencyKeyReusedError, StartupError
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.runtime import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Reservation, Rooms, reserve
 from tests.participant_commands import make_command, send_batch, summarise

@@ -9,11 +9,20 @@ from typing import Any
 
 import pytest
 
-from dockyard import Action, ExternalCall, InDoubtError, NotFoundError, RejectedError, Service, UnavailableError
+from dockyard import (
+    Action,
+    ExecutionMode,
+    ExternalCall,
+    InDoubtError,
+    NotFoundError,
+    RejectedError,
+    Service,
+    UnavailableError,
+)
 from dockyard.errors import StartupError
 from dockyard.participant import ExternalActionHandler, ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
 from dockyard.participant.retention import start_transaction_purge

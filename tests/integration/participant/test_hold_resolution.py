@@ -4,7 +4,8 @@ from collections.abc import Collection, Sequence
 
 import pytest
 
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard import ExecutionMode
+from dockyard.participant.barrier import Operation
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.participant.two_phase import TwoPhaseResource

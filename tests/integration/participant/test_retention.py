@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from dockyard import UnavailableError
+from dockyard import ExecutionMode, UnavailableError
 from dockyard.db.purge import BATCH_SIZE_MAX
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.retention import KeyPurge, TransactionPurge, start_key_purge, start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.transaction_outcome import TransactionOutcome

@@ -2,9 +2,9 @@
 
 import pytest
 
+from dockyard import ExecutionMode
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, NotFoundError
 from dockyard.grpc.client import call_unary
-from dockyard.participant import ExecutionMode
 from shop.shipping.v1 import shipping_pb2 as pb
 from shop.shipping.v1.shipping_pb2_grpc import ShippingServiceStub
 from tests.integration.shipping.harness import address, book, confirm, confirm_order

@@ -5,9 +5,8 @@ import asyncio
 import asyncpg
 import pytest
 
-from dockyard import ConflictError, RejectedError
+from dockyard import ConflictError, ExecutionMode, RejectedError
 from dockyard.db import find_schema_differences
-from dockyard.participant import ExecutionMode
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
 from shipping.handlers import Dispatch, dispatch

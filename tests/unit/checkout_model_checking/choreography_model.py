@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from dockyard import ExecutionMode
 from dockyard.choreography import ActionRule, Publish, Rule
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from shop.checkout_events import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS
 from tests.shop_choreography import RULES
 from tests.unit.checkout_model_checking import order_state_transitions

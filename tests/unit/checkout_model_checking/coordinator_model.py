@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import product
 
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard import ExecutionMode
+from dockyard.participant.barrier import Operation
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.calls import Decision, LocalCall, RemoteCall

@@ -10,7 +10,8 @@ to a slow coordinator, so responses in flight are not modelled.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard import ExecutionMode
+from dockyard.participant.barrier import Operation
 
 # Values of `CommandMessage.participant`: `ORDER`, or an index into `PARTICIPANTS`.
 ORDER = -1

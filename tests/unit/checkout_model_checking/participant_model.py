@@ -16,13 +16,13 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from dockyard import ExecutionMode
 from dockyard.errors import DockyardError
 from dockyard.participant.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,
     BarrierVerdict,
-    ExecutionMode,
     FirstAttemptVerdict,
     Operation,
     do_key,

@@ -4,8 +4,8 @@ import math
 
 import pytest
 
+from dockyard import ExecutionMode
 from dockyard.errors import InvalidRequestError
-from dockyard.participant.barrier import ExecutionMode
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.grpc_command_execution import parse_options, validate_command
 from dockyard.resilience.deadline import Deadline

@@ -23,7 +23,7 @@ from dockyard.participant.pending_outcomes import Pending
 from dockyard.participant.registered_action import RegisteredAction
 from dockyard.participant.results import from_outcome, to_result
 from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.runtime.failpoints import declare
+from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
@@ -84,7 +84,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         self._functions = DeclaredFunctions(
             action, {CallKind.EXECUTE: self._main}, timeout_seconds, self.find_purged_result
         )
-        declare(*call_failpoints(action.participant))
+        declare_failpoints(*call_failpoints(action.participant))
 
     def compensate(self, function: CallFunction[ResultT, None]) -> ExternalFunction[ResultT]:
         """Declare `async def function(call, result)`, which reverses the action or a confirmed hold."""

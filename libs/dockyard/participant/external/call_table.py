@@ -11,11 +11,12 @@ from typing import Any
 from msgspec.structs import replace
 from sqlalchemy import text
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import BarrierKey, ExecutionMode, Operation
+from dockyard.participant.barrier import BarrierKey, Operation
 from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
 from dockyard.participant.results import StoredResult

@@ -10,9 +10,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, InDoubtError, RejectedError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.participant.barrier import Operation
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.functions import (

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 
-from dockyard.participant.barrier import ExecutionMode, Operation
+from dockyard.core.execution_mode import ExecutionMode
+from dockyard.participant.barrier import Operation
 
 
 class CallKind(StrEnum):
