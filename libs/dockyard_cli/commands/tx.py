@@ -64,7 +64,8 @@ def list_transactions(
 
     query = {"state": state, "page_size": str(limit), "page_token": after}
     page = fetch_page(find_coordinators(home, url), TRANSACTIONS_PATH, "transactions", query)
-    print_result(page, as_json, lambda: render_page(_transactions_table(page["transactions"]), page))
+    rows, nothing = page["transactions"], f"no {state or 'unfinished'} transactions"
+    print_result(page, as_json, lambda: render_page(_transactions_table(rows), page) if rows else nothing)
 
 
 def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
