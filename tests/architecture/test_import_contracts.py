@@ -33,8 +33,6 @@ VIOLATIONS = {
         ("psp.injected", "dockyard.transaction"),
         ("psp.injected", "dockyard.core.context"),
         ("examples.travel.hotels.injected", "dockyard.saga.executor"),
-        ("examples.travel.invariants", "dockyard.audit.runner"),
-        ("examples.travel.tests.test_crashes", "dockyard.testing.crash_sweep"),
     ],
     "independent-services": [
         *((f"{importer}.injected", f"{other}.main") for importer, other in pairwise([*SERVICES, SERVICES[0]])),

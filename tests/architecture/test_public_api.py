@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source_files import ROOT, parse_file, text_files
+from tests.architecture.source_files import ROOT, modules, parse_file, text_files
 
 LIBS = ROOT / "libs"
 PUBLIC_MODULES = [
@@ -72,6 +72,16 @@ def test_the_libraries_do_not_mention_the_shop() -> None:
     texts = {path: text for path, text in text_files() if path.startswith("libs/dockyard")}
     assert "libs/dockyard/errors.py" in texts
     assert {path: words for path, text in texts.items() if (words := find_shop_words(text))} == {}
+
+
+def test_the_examples_import_only_public_modules() -> None:
+    """The import contract covers the examples' packages, but import-linter does not see modules outside a package."""
+    imported: set[str] = set()
+    for node in (node for _, tree in modules("examples") for node in ast.walk(tree)):
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            imported |= {node.module or ""} if isinstance(node, ast.ImportFrom) else {name.name for name in node.names}
+    assert "dockyard.testing" in imported
+    assert {name for name in imported if name.startswith("dockyard")} <= set(PUBLIC_MODULES)
 
 
 def test_shop_words_are_told_from_ordinary_words() -> None:
