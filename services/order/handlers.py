@@ -8,6 +8,7 @@ from datetime import UTC
 
 import msgspec
 from opentelemetry import trace
+from sqlalchemy import select
 
 from dockyard import InDoubtError, InvalidRequestError, RejectedError, Transaction
 from dockyard.participant import CallResult
@@ -27,6 +28,7 @@ from order.domain import (
     OrderRequest,
     OrderStatus,
 )
+from order.models import OrderRow
 from order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, CheckoutInput, sagas
 from order.service import orders, service
 from shop import span_attributes
@@ -135,6 +137,17 @@ async def prices(tx: Transaction, batch: Sequence[NewOrder]) -> dict[str, Money]
     started_at = monotonic()
     tx.after_commit(lambda: cohorts().record_batch_duration(monotonic() - started_at))
     return await get_prices(tx, {line.sku for new in batch for line in new.request.lines})
+
+
+@place_order.keep_keys
+async def are_pending(tx: Transaction, placed: Sequence[OrderVersion]) -> list[bool]:
+    """Keep an order's key until the read model shows it as decided, so that a late retry places no second order."""
+    order_ids = [order.order_id for order in placed]
+    query = select(OrderRow.order_id).where(
+        OrderRow.order_id.in_(order_ids), OrderRow.status != OrderStatus.PENDING.value
+    )
+    decided = set(await tx.session.scalars(query))
+    return [order_id not in decided for order_id in order_ids]
 
 
 @orders.on_event

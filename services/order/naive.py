@@ -9,7 +9,7 @@ import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from dockyard import RejectedError, ServiceContext, Transaction
+from dockyard import RejectedError, ServiceContext, Transaction, UnavailableError
 from dockyard.runtime import Batcher
 from dockyard.telemetry import restore_context, use_context
 from order.domain import NAIVE, Order
@@ -18,6 +18,9 @@ from order.service import orders, service
 from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
 
 log = logging.getLogger(__name__)
+
+# The queue holds this many times the number of checkouts that may run at once.
+QUEUE_SIZE_FACTOR = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +39,14 @@ class Outcome:
 def start_checkout(tx: Transaction, order: Order, card: str) -> None:
     """Queue an order's checkout in memory once `tx` commits. If the queue is full, the order stays pending."""
     checkout = NaiveCheckout(order.id, CheckoutInput.of(order, card), tx.traceparent)
-    tx.after_commit(lambda: queue().offer(checkout))
+    tx.after_commit(lambda: _enqueue(checkout))
+
+
+def _enqueue(checkout: NaiveCheckout) -> None:
+    try:
+        queue().offer(checkout)
+    except UnavailableError as error:
+        _log_abandoned(checkout, error)
 
 
 async def _run(batch: Sequence[NaiveCheckout]) -> Sequence[None]:
@@ -61,7 +71,14 @@ def _log_abandoned(checkout: NaiveCheckout, error: BaseException) -> None:
 @service.resource
 def queue(context: ServiceContext) -> Batcher[NaiveCheckout, None]:
     in_flight_max = context.settings.sagas_in_flight_max
-    batcher = Batcher("naive checkouts", _run, batch_size_max=1, in_flight_max=in_flight_max, on_error=_log_abandoned)
+    batcher = Batcher(
+        "naive checkouts",
+        _run,
+        batch_size_max=1,
+        queue_size_max=QUEUE_SIZE_FACTOR * in_flight_max,
+        in_flight_max=in_flight_max,
+        on_error=_log_abandoned,
+    )
     context.on_drain(batcher.drain)
     return batcher
 

@@ -3,7 +3,7 @@ kind: HorizontalPodAutoscaler
 metadata: {name: order}
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: order}
-  # A replica uses at most one core, and opens up to 12 database connections.
+  # A replica uses at most one core, and opens up to 14 database connections.
   minReplicas: 2
   maxReplicas: 4
   metrics:

@@ -21,7 +21,7 @@ from dockyard.participant.idempotent_calls import (
     run_once_each,
 )
 from dockyard.participant.results import key_reused_error
-from dockyard.participant.retention import start_key_purge
+from dockyard.participant.retention import KeepKeys, KeyPurge, start_key_purge
 from dockyard.payloads import Codec, codec_for
 from dockyard.runtime.batching import Batcher, LingerPolicy
 from dockyard.telemetry.tracing import use_context
@@ -70,6 +70,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         self._settings = settings
         self._result_codec: Codec[ResultT] = _result_codec(handler)
         self._prefetch: Prefetch[Any] | None = None
+        self._keep_keys: KeepKeys | None = None
         # The claims of this process's unfinished requests, and an event that is set when each one ends.
         self._in_progress: dict[str, tuple[BarrierClaimRequest, asyncio.Event]] = {}
 
@@ -80,7 +81,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
             request: Passed to the handler.
             key: The client's idempotency key. A later request with the same key gets the first one's result or
                 `RejectedError`, and the handler does not run. Any other error leaves the key unused. Keys are kept for
-                `IDEMPOTENCY_KEY_RETENTION_DAYS`.
+                `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`.
             fingerprint: The content that must be equal in requests with one key. Defaults to the encoded request. Pass
                 it if the request has parts that differ between retries, such as a new id.
 
@@ -114,6 +115,22 @@ class CommandHandler(Generic[RequestT, ResultT]):
         prefetch = self._prefetch = Prefetch(load)
         return prefetch
 
+    def keep_keys(
+        self, hook: Callable[[Transaction, Sequence[ResultT]], Awaitable[Sequence[bool]]]
+    ) -> Callable[[Transaction, Sequence[ResultT]], Awaitable[Sequence[bool]]]:
+        """Declare a hook, `async def keep(tx, results)`, that keeps idempotency keys beyond the retention period.
+
+        Use it if the command starts work that may stay unfinished for longer, so that a late retry does not start it
+        again. The purge passes the stored results of a batch of expired keys, and the hook returns one bool for each:
+        true keeps the key, and later purges ask again. The keys of rejected requests are purged without asking.
+        """
+
+        async def keep(unit: UnitOfWork, payloads: Sequence[bytes]) -> Sequence[bool]:
+            return await hook(Transaction(unit), [self._result_codec.decode(payload) for payload in payloads])
+
+        self._keep_keys = keep
+        return hook
+
     def recheck_linger(self) -> None:
         """Make a batch that is waiting for more requests evaluate its `linger` policy again."""
         self._get_context().get(self._create_batcher).recheck_linger()
@@ -122,6 +139,8 @@ class CommandHandler(Generic[RequestT, ResultT]):
         """Create the command's queue for one run. The service calls this at startup."""
         context.get(self._create_batcher)
         context.get(start_key_purge)
+        if self._keep_keys is not None:
+            context.get(KeyPurge).hooks[self.name] = self._keep_keys
 
     def _create_batcher(self, context: ServiceContext) -> Batcher[_QueuedRequest, CallResult[ResultT]]:
         batcher: Batcher[_QueuedRequest, Any] = Batcher(

@@ -5,19 +5,24 @@ records the range of ids that may have been purged. The barrier rejects a late a
 coordinator that was down for months or a message restored from a backup. See docs/data-retention.md and ADR 26.
 """
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from datetime import UTC, datetime
 
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps, PurgeTask
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.participant.coordinators import CoordinatorDirectory
+from dockyard.participant.results import StoredResult
 from dockyard.runtime.ids import min_id_at
 
 EPOCH = datetime.fromtimestamp(0, UTC)
+
+# Takes the encoded results of a command's expired keys, and returns for each whether its key must be kept.
+KeepKeys = Callable[[UnitOfWork, Sequence[bytes]], Awaitable[Sequence[bool]]]
 
 # Extends the range of ids in which a missing row may have been purged. The watermark never moves back.
 ADVANCE_WATERMARK = text(
@@ -63,6 +68,7 @@ SELECT_OLD_COORDINATED = text(
 #
 # An action without a transaction id uses its idempotency key as one. Such a key is retained: the action can still be
 # compensated under that id, and even after a rejection the service's tables or an outside system may know the id.
+# The keys of `:checked_commands` are left to the next two statements.
 DELETE_OLD_KEYS = text(
     """
     WITH scanned AS (
@@ -72,7 +78,7 @@ DELETE_OLD_KEYS = text(
          ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
     ), old AS (
         SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
-         WHERE NOT EXISTS (
+         WHERE step <> ALL(:checked_commands) AND NOT EXISTS (
                SELECT FROM barrier AS done
                 WHERE done.transaction_id = barrier.transaction_id AND done.inserted_by = 'do' AND done.action <> '')
            FOR UPDATE OF barrier SKIP LOCKED
@@ -83,12 +89,30 @@ DELETE_OLD_KEYS = text(
     )
     SELECT (SELECT count(*) FROM old), (SELECT max(created_at) FROM scanned)
     """
+).bindparams(*text_arrays("checked_commands"))
+SELECT_COMMAND_KEYS = text(
+    """
+    SELECT transaction_id, result FROM barrier
+     WHERE transaction_id LIKE 'key:%' AND created_at > :after AND created_at <= :until
+       AND step = :command AND inserted_by = 'do' AND action = ''
+    """
 )
+# The age is checked again, because another replica may have purged a key and a client may have reused it.
+DELETE_COMMAND_KEYS = text(
+    """
+    DELETE FROM barrier
+     WHERE (transaction_id, step, operation) IN (
+           SELECT transaction_id, step, operation FROM barrier
+            WHERE transaction_id = ANY(:transaction_ids) AND step = :command AND created_at <= :until
+              FOR UPDATE SKIP LOCKED)
+    RETURNING transaction_id
+    """
+).bindparams(*text_arrays("transaction_ids"))
 
 
 def start_key_purge(context: ServiceContext) -> PurgeTask:
     """Add the task that deletes clients' idempotency keys after the retention period. Call it with `context.get`."""
-    return _start(context, "idempotency keys", KeyPurge(context).steps)
+    return _start(context, "idempotency keys", context.get(KeyPurge).steps)
 
 
 def start_transaction_purge(context: ServiceContext) -> PurgeTask:
@@ -103,22 +127,50 @@ def _start(context: ServiceContext, kind: str, steps: PurgeSteps) -> PurgeTask:
 
 
 class KeyPurge:
-    """The purge of clients' idempotency keys. Each run resumes where the last stopped, past the retained keys."""
+    """The purge of clients' idempotency keys. Each run resumes where the last stopped, past the retained keys.
+
+    It does not resume past a key that a command's hook has kept, so every run checks that key again.
+
+    Attributes:
+        hooks: The `keep_keys` hooks, by command name.
+    """
 
     def __init__(self, context: ServiceContext) -> None:
-        self._database = context.database
+        self.hooks: dict[str, KeepKeys] = {}
+        self._context = context
         self._seconds = context.settings.idempotency_key_retention_days * SECONDS_PER_DAY
         self._scanned_until = EPOCH
 
     async def steps(self) -> AsyncGenerator[int, None]:
         """Delete the keys in batches, and yield the number of records in each."""
+        values = {"seconds": self._seconds, "limit": BATCH_SIZE_MAX, "checked_commands": list(self.hooks)}
         after: datetime | None = self._scanned_until
+        has_kept_keys = False
         while after is not None:
-            self._scanned_until = after
-            values = {"after": after, "seconds": self._seconds, "limit": BATCH_SIZE_MAX}
-            async with self._database.transaction() as connection:
-                count, after = (await connection.execute(DELETE_OLD_KEYS, values)).one()
+            if not has_kept_keys:
+                self._scanned_until = after
+            async with self._context.database.transaction() as connection:
+                count, until = (await connection.execute(DELETE_OLD_KEYS, {**values, "after": after})).one()
+            if until is not None:
+                for command in self.hooks:
+                    deleted, kept = await self._check_and_delete(command, after, until)
+                    count += deleted
+                    has_kept_keys |= kept > 0
+            after = until
             yield count
+
+    async def _check_and_delete(self, command: str, after: datetime, until: datetime) -> tuple[int, int]:
+        """Delete a command's keys from a period, unless its hook keeps them. Return the numbers deleted and kept."""
+        values = {"command": command, "until": until}
+        async with self._context.unit() as unit:
+            rows = await unit.connection.execute(SELECT_COMMAND_KEYS, {**values, "after": after})
+            payloads = {key: StoredResult.decode(result).payload for key, result in rows}
+            results = {key: payload for key, payload in payloads.items() if payload is not None}
+            verdicts = await self.hooks[command](unit, list(results.values())) if results else []
+            kept = {key for key, keep in zip(results, verdicts, strict=True) if keep}
+            expired = list(payloads.keys() - kept)
+            deleted = await unit.connection.execute(DELETE_COMMAND_KEYS, {**values, "transaction_ids": expired})
+        return len(list(deleted)), len(kept)
 
 
 class TransactionPurge:

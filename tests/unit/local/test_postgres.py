@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from dockyard.core.context import CLUSTER_POOL_SIZE
 from dockyard.db.database import SHORT_LOCK_POOL_SIZE
 from dockyard.runtime.settings import ServiceSettings
 from dockyard_cli.commands.platform import REPLICAS_MAX
@@ -50,5 +51,5 @@ def test_password_is_url_encoded_and_hidden_from_repr() -> None:
 @pytest.mark.parametrize("processes", [5, 10, 4 * REPLICAS_MAX + 1])
 def test_max_connections_covers_all_replicas(tmp_path: Path, processes: int) -> None:
     config = postgres_config(PlatformHomeDirectory(tmp_path), PersistentPortsAndSecrets(), processes)
-    connections = ServiceSettings.model_fields["database_pool_size"].default + SHORT_LOCK_POOL_SIZE
+    connections = ServiceSettings.model_fields["database_pool_size"].default + SHORT_LOCK_POOL_SIZE + CLUSTER_POOL_SIZE
     assert int(dict(config.settings)["max_connections"]) > processes * connections

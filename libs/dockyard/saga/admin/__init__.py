@@ -1,1 +1,1 @@
-"""The admin API, with which operators inspect and repair distributed transactions. See docs/operations.md."""
+"""The admin API, with which operators inspect and repair distributed transactions. See docs/coordination.md."""
