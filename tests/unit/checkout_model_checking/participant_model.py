@@ -37,7 +37,8 @@ LIVE = frozenset({ShipmentStatus.HELD, ShipmentStatus.BOOKED, ShipmentStatus.REL
 KEYS = {operation: BarrierKey("t1", "effect", operation) for operation in Operation}
 FINGERPRINT = b""
 
-SUCCESS, REJECTION = StoredResult(), StoredResult(code="rejected")
+# As in production, a success has a payload, even if it is empty. A result without one has nothing to compensate.
+SUCCESS, REJECTION = StoredResult(b""), StoredResult(code="rejected")
 INITIAL_STATUS = {
     ExecutionMode.IMMEDIATE: ShipmentStatus.BOOKED,
     ExecutionMode.RESERVE: ShipmentStatus.HELD,
