@@ -133,12 +133,14 @@ async def _scan_until_settled(
     on_progress: Callable[[str], None],
 ) -> _Scan:
     """Repeat the scan until no work is in flight or the deadline passes, and return the last one."""
-    interval_seconds = POLL_INTERVAL_SECONDS_MIN
+    interval_seconds, reported = POLL_INTERVAL_SECONDS_MIN, ""
     while True:
         scan = await _scan(urls, invariants)
         if not scan.in_flight or clock.monotonic() >= deadline:
             return scan
-        on_progress(f"waiting for work in flight to finish ({_describe(scan.in_flight)})")
+        if (in_flight := _describe(scan.in_flight)) != reported:
+            on_progress(f"waiting for work in flight to finish ({in_flight})")
+            reported = in_flight
         await clock.sleep(interval_seconds)
         interval_seconds = min(2 * interval_seconds, POLL_INTERVAL_SECONDS_MAX)
 

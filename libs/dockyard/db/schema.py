@@ -83,10 +83,6 @@ class _History:
     def check(self, connection: Connection, database: str) -> None:
         """Raise `SchemaMismatchError` unless these migrations' code works with the database's revision."""
         revisions = [script.revision for script in self.read_scripts()]
-        if not revisions:
-            raise SchemaMismatchError(
-                f"{self.directory} has no migrations: run `dockyard migration create SERVICE MESSAGE`"
-            )
         current, oldest_code = self.read_revision(connection)
         found = f"database {database} has {self.owner} schema revision {current or 'none'}"
         if not current or current in revisions[1:]:
@@ -123,12 +119,21 @@ _FRAMEWORK = _History("framework", Path(__file__).parents[1] / "migrations", "do
 _service_history = partial(_History, "service", version_table="alembic_version")
 
 
+def require_migrations(service: str, directory: Path | None) -> None:
+    """Raise `StartupError` if a service names a `migrations` directory that has no migrations yet."""
+    if directory is not None and not _service_history(directory).read_scripts():
+        raise StartupError(
+            f'{directory} has no migrations: run `dockyard migration create {service} "create the tables"`'
+        )
+
+
 async def check_schema(database: Database, directory: Path | None) -> None:
     """Check that the running service's code is compatible with the schema of its database.
 
     Args:
         database: The service's database.
-        directory: The service's `migrations` directory, or None if it has no tables of its own.
+        directory: The service's `migrations` directory, which has passed `require_migrations`, or None if the service
+            has no tables of its own.
 
     Raises:
         SchemaMismatchError: If the schema is older than the code, or newer and incompatible with it.

@@ -211,7 +211,8 @@ class Consumer:
         return after_commit
 
     def _log_deferral(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> None:
-        extra = {"group": self._group, "messages": len(deliveries), "error": repr(error)}
+        subjects = sorted({delivery.subject for delivery in deliveries})
+        extra = {"group": self._group, "messages": len(deliveries), "subjects": subjects, "error": repr(error)}
         log.info("consumer deferred a failed batch", extra=extra)
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})

@@ -82,6 +82,11 @@ class ActionHandler(TransactionalAction[RequestT, ResultT]):
         prefetch = self._prefetch = Prefetch(load)
         return prefetch
 
+    @property
+    def missing_compensation(self) -> str | None:
+        """The decorator that would declare the action's compensation, or None if it has one."""
+        return None if Phase.COMPENSATE in self._handlers else self._decorator_name(Phase.COMPENSATE)
+
     def start(self, context: ServiceContext) -> None:
         """Start the action for one run. Raises `StartupError` if it has only some of the TCC handlers."""
         missing = [phase for phase in TCC_PHASES if phase not in self._handlers]

@@ -15,7 +15,7 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.connection import Connection
 from dockyard.participant.barrier import Operation
 from dockyard.participant.postgres_barrier import may_be_purged_sql
-from dockyard.participant.results import StoredResult
+from dockyard.participant.results import NO_EFFECT, StoredResult
 
 ROWS_MAX = 100
 # Describe an operation that was rejected or is unfinished. Its label, such as "room reserved", would read as a success.
@@ -108,6 +108,7 @@ class ActionLabels:
         cancelled: A hold was cancelled, or a prepared transaction rolled back. Defaults to `compensated`.
         while_held: The period between the try phase and its confirm or cancel. Defaults to `held`.
         while_prepared: The period between a prepare and its commit or rollback.
+        nothing_to_undo: A saga compensated an action that had not taken effect. Defaults to `compensated`.
     """
 
     done: str
@@ -118,12 +119,23 @@ class ActionLabels:
     cancelled: str = ""
     while_held: str = ""
     while_prepared: str = "rows locked by a prepared transaction"
+    nothing_to_undo: str = ""
 
     @classmethod
-    def default(cls, action: str) -> "ActionLabels":
-        """Return descriptions that are built from an action's name."""
+    def default(cls, step: str) -> "ActionLabels":
+        """Return descriptions that are built from a step's name, and differ from those of the coordinator's log."""
         verbs = ("done", "compensated", "held", "prepared", "confirmed", "cancelled")
-        return cls(*(f"{action} {verb}" for verb in verbs))
+        done, compensated, held, prepared, confirmed, cancelled = (f"recorded {step} as {verb}" for verb in verbs)
+        return cls(
+            done,
+            compensated,
+            held,
+            prepared,
+            confirmed,
+            cancelled,
+            while_held=f"{step} held",
+            nothing_to_undo=f"nothing to undo for {step}",
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,19 +163,21 @@ class _Effect:
                 return labels.held if self.mode is ExecutionMode.RESERVE else labels.prepared
             case Operation.CONFIRM:
                 return labels.confirmed
+            case Operation.UNDO if is_immediate and self.result == NO_EFFECT:
+                return labels.nothing_to_undo or labels.compensated
             case _:
                 return labels.compensated if is_immediate else labels.cancelled or labels.compensated
 
 
 async def read_trail(
-    connection: Connection, transaction_id: str, labels: Mapping[str, ActionLabels], gid_prefix: str
+    connection: Connection, transaction_id: str, labels: Mapping[str, ActionLabels | None], gid_prefix: str
 ) -> AuditTrail:
     """Read what a service did for one distributed transaction from its idempotency records.
 
     Args:
         connection: A connection to the participant's database.
         transaction_id: Selects the records to read.
-        labels: The descriptions, by action name. Other records are omitted.
+        labels: The descriptions, by action name, or None for the default ones. Other records are omitted.
         gid_prefix: The start of the names of the service's prepared transactions.
     """
     rows = [
@@ -181,10 +195,10 @@ async def read_trail(
     )
 
 
-def _parse_effect(labels: ActionLabels, row: Sequence[Any]) -> _Effect:
+def _parse_effect(labels: ActionLabels | None, row: Sequence[Any]) -> _Effect:
     step, operation, mode, at, stored = row
     result = None if stored is None else StoredResult.decode(stored)
-    return _Effect(labels, step, Operation(operation), ExecutionMode(mode), at, result)
+    return _Effect(labels or ActionLabels.default(step), step, Operation(operation), ExecutionMode(mode), at, result)
 
 
 def _to_event(effect: _Effect) -> TrailEvent:

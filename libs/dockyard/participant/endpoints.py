@@ -29,6 +29,8 @@ def create_servicer(context: ServiceContext) -> ParticipantServicer:
 
     async def execute(message: participant_pb2.Command, options: CommandOptions) -> bytes:
         action, operation = runtime.get_action(message.action), OPERATIONS_FROM_PROTO[message.operation]
+        if message.needs_compensation:
+            runtime.require_compensation(message.action)
         command = ActionCommand(
             action,
             message.transaction_id,

@@ -80,12 +80,18 @@ async def execute_batch(
 async def execute_command(command: participant_pb2.Command, execute: CommandExecutor) -> participant_pb2.Result:
     """Execute one saga command received over gRPC, and return its protobuf result.
 
-    An error is returned in the result, as a rejection (final) or a fault (retriable), and is not raised.
+    An error is returned in the result, as a rejection (final) or a fault (retriable), and is not raised. An unexpected
+    exception is logged and reported as in doubt.
     """
     try:
         return participant_pb2.Result(result=await _execute_traced(command, execute))
-    except Exception as error:  # noqa: BLE001  # One command's error must not fail the rest of its batch.
+    except DockyardError as error:
         return _error_result(error)
+    except Exception:  # One command's error must not fail the rest of its batch.
+        extra = {"transaction_id": command.transaction_id, "action": command.action, "step": command.step}
+        with use_context(_trace_context(command)):
+            log.exception("participant command raised an unexpected error", extra=extra)
+        return _error_result(InDoubtError("the participant failed; see its log", code="internal"))
 
 
 def parse_options(command: participant_pb2.Command, now: float) -> CommandOptions:
@@ -158,24 +164,21 @@ def validate_command(command: participant_pb2.Command) -> None:
         raise InvalidRequestError("a command's time_left_ms must not be negative")
 
 
-def _error_result(error: Exception) -> participant_pb2.Result:
+def _error_result(error: DockyardError) -> participant_pb2.Result:
     """Convert a command's exception to the protobuf rejection or fault that the coordinator receives.
 
     A rejection is final, and a fault can be retried. Only an unavailable fault guarantees that the attempt had no
-    effect. An unexpected exception is logged and reported as in doubt.
+    effect.
     """
     match error:
         case UnavailableError():
             return _fault_result(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
         case InDoubtError():
             return _fault_result(participant_pb2.FAULT_KIND_IN_DOUBT, error)
-        case DockyardError():
+        case _:
             # Rejected, invalid or not found: the command had no effect, and a retry would fail too.
             rejection = participant_pb2.Rejection(code=error.code, message=error.message, details=dict(error.details))
             return participant_pb2.Result(rejection=rejection)
-        case _:
-            log.error("participant command raised an unexpected error", exc_info=error)
-            return _error_result(InDoubtError("the participant failed; see its log", code="internal"))
 
 
 def _fault_result(kind: participant_pb2.FaultKind.ValueType, error: DockyardError) -> participant_pb2.Result:

@@ -29,7 +29,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
 
     Attributes:
         action: The contract.
-        labels: The descriptions in audit trails and timelines.
+        labels: The descriptions in audit trails and timelines. If None, they are built from the step's name.
     """
 
     # True if a command can wait for an external system, so that its result must not delay those of other commands.
@@ -42,7 +42,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         labels: ActionLabels | None = None,
     ) -> None:
         self.action = action
-        self.labels = labels or ActionLabels.default(action.name)
+        self.labels = labels
         self._get_context = get_context
         self._finder: Finder[ResultT] | None = None
 
@@ -95,6 +95,11 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         """
         self._finder = finder
         return finder
+
+    @property
+    def missing_compensation(self) -> str | None:
+        """The decorator that would declare the action's compensation, or None if it has one."""
+        return None
 
     def start(self, context: ServiceContext) -> None:
         """Add the action to the participant runtime of one run. The service calls this at startup."""

@@ -58,6 +58,14 @@ class ParticipantRuntime:
         """Return the contract of an action. Raises `InvalidRequestError` if the service does not implement it."""
         return self._get(name).action
 
+    def require_compensation(self, name: str) -> None:
+        """Raise `InvalidRequestError` if an action has no compensation."""
+        if decorator := self._get(name).missing_compensation:
+            raise InvalidRequestError(
+                f"the saga may have to compensate {name}, but {self.context.name} has no compensation for it:"
+                f" declare one with {decorator}, or pass `compensate=False` to the saga's step"
+            )
+
     async def execute(self, command: ActionCommand, options: CommandOptions = DEFAULT_OPTIONS) -> Any:
         """Execute a command at most once, and return the action's result. A duplicate gets the same outcome.
 

@@ -41,12 +41,22 @@ class RemoteCall:
     operation: Operation
     mode: ExecutionMode
     build_request: Callable[[SagaRun[Any]], Any] | None = None
+    needs_compensation: bool = False
 
     def __call__(self, saga_id: str, stored_input: Any, results: Mapping[str, Any]) -> SagaCommand:
         """Build the command for one saga."""
         request = self.build_request and self.build_request(self.new_run(saga_id, stored_input, results))
         participant, transaction_id = self.action.participant, transaction_id_of(saga_id)
-        return SagaCommand(participant, self.key, transaction_id, request, self.operation, self.mode, self.action)
+        return SagaCommand(
+            participant,
+            self.key,
+            transaction_id,
+            request,
+            self.operation,
+            self.mode,
+            self.action,
+            self.needs_compensation,
+        )
 
 
 @dataclass(frozen=True, slots=True)

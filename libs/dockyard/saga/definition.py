@@ -59,6 +59,7 @@ class SagaCommand(msgspec.Struct, frozen=True):
         operation: Do, confirm or undo.
         mode: Determines if the action is applied at once, held (TCC) or prepared (two-phase commit).
         action: The contract that encodes the body and decodes the result. Required for a remote participant.
+        needs_compensation: True if the saga may have to compensate the action, so the participant must be able to.
     """
 
     participant: str
@@ -68,6 +69,7 @@ class SagaCommand(msgspec.Struct, frozen=True):
     operation: Operation = Operation.DO
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
     action: Action[Any, Any] | None = None
+    needs_compensation: bool = False
 
     def __str__(self) -> str:
         return f"{self.operation} {self.name}"

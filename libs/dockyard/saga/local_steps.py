@@ -206,5 +206,6 @@ def _report_bug(work: LocalWork, result: Any) -> Any:
     if isinstance(result, DockyardError) or not isinstance(result, Exception):
         return result
     extra = {"saga_id": work.run.saga_id, "step": work.call.key}
-    log.error("saga step raised an unexpected error", exc_info=result, extra=extra)
+    with use_context(restore_context(work.traceparent)):
+        log.error("saga step raised an unexpected error", exc_info=result, extra=extra)
     return InDoubtError(f"{type(result).__name__}: {result}", code="internal")

@@ -159,6 +159,7 @@ class RemoteParticipant:
             mode=MODES_TO_PROTO[command.mode],
             request=action.request_codec.encode(command.body) if is_action else b"",
             coordinator=self._coordinator,
+            needs_compensation=command.needs_compensation,
             attempt=context.attempt,
             traceparent=trace_context.get("traceparent", ""),
             tracestate=trace_context.get("tracestate", ""),

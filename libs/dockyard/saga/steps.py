@@ -78,7 +78,10 @@ class ActionStep(DeclaredStep[ResultT]):
     def call(self, new_run: RunFactory, operation: Operation, mode: ExecutionMode) -> RemoteCall:
         """Return the call that performs, confirms or undoes the action in an execution mode."""
         build_request = self._build_request if operation is Operation.DO else None
-        return RemoteCall(new_run, self.action, self.name, operation, mode, build_request)
+        # A hold is cancelled and a prepared transaction is rolled back, so neither needs the compensation.
+        takes_effect = operation is Operation.DO and mode is ExecutionMode.IMMEDIATE
+        needs_compensation = takes_effect and self.options.needs_compensation
+        return RemoteCall(new_run, self.action, self.name, operation, mode, build_request, needs_compensation)
 
     def build_calls(self, new_run: RunFactory, prefetch: Prefetch | None) -> tuple[RemoteCall, RemoteCall]:
         """Return the calls of the action and its compensation in a plain saga."""

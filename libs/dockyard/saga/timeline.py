@@ -1,12 +1,12 @@
 """Human-readable descriptions of a saga's log, its status and the step that it is waiting for."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
 from dockyard.saga.definition import SagaPlan
-from dockyard.saga.log import LogRecord
+from dockyard.saga.log import LogRecord, StoredSaga
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -53,6 +53,18 @@ class TimelineEvent:
 def to_events(records: Sequence[LogRecord]) -> list[TimelineEvent]:
     """Convert a saga's log records to human-readable timeline events, in the same order."""
     return [TimelineEvent(record.at, *_describe_entry(record.entry)) for record in records]
+
+
+def saga_events(saga: StoredSaga) -> list[TimelineEvent]:
+    """Return the timeline events of a stored saga.
+
+    If its first process crashed before it wrote the log, `Started` has the time of the takeover. The saga's stored
+    start time replaces that.
+    """
+    events = to_events(saga.records)
+    if len(events) > 1 and isinstance(saga.records[1].entry, TakenOver):
+        events[0] = replace(events[0], at=saga.instance.started_at)
+    return events
 
 
 def describe_state(state: SagaState) -> str:

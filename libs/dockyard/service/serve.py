@@ -27,7 +27,7 @@ from fastapi import FastAPI
 from opentelemetry import trace
 from sqlalchemy import MetaData
 
-from dockyard.db.schema import create_revision, migrate
+from dockyard.db.schema import create_revision, migrate, require_migrations
 from dockyard.errors import DockyardError, StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime import failpoints
@@ -136,7 +136,7 @@ def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
             case ["migrate"]:
                 url = load_database_url(service.settings)
                 configure_logging(service.name, "INFO")
-                return _run(service.name, lambda: migrate(url, service.migrations))
+                return _run(service.name, lambda: _migrate(service, url))
             case ["revision", message]:
                 return _run(service.name, lambda: _write_revision(service, message))
     except (InvalidSettingsError, TracingConfigError) as error:
@@ -161,6 +161,11 @@ def _start(service: ServiceDefinition[S]) -> int:
         return _run(service.name, lambda: _serve(service, settings))
     finally:
         tracer_provider.shutdown()
+
+
+async def _migrate(service: ServiceDefinition[S], url: str) -> None:
+    require_migrations(service.name, service.migrations)
+    await migrate(url, service.migrations)
 
 
 def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:

@@ -18,7 +18,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from dockyard.choreography.declarations import Rule, get_publications
 from dockyard.choreography.runner import RuleRunner
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
-from dockyard.db.schema import check_schema
+from dockyard.db.schema import check_schema, require_migrations
 from dockyard.eventsourcing.admin import PROJECTION_SERVICE, ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
@@ -586,6 +586,7 @@ class Service(Generic[S]):
             raise RuntimeError(f"the service {self.name} is already running in this process")
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
+                require_migrations(self.name, self.migrations)
                 await check_schema(self.context.database, self.migrations)
                 for resource in self._resources:
                     await resource.open(self.context)

@@ -110,6 +110,7 @@ class Command(_message.Message):
     TRACEPARENT_FIELD_NUMBER: _builtins.int
     TRACESTATE_FIELD_NUMBER: _builtins.int
     BAGGAGE_FIELD_NUMBER: _builtins.int
+    NEEDS_COMPENSATION_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
     action: _builtins.str
     """The name of the action, such as "reserve-room"."""
@@ -143,6 +144,10 @@ class Command(_message.Message):
     tracestate: _builtins.str
     """The W3C tracestate and baggage of the originating request. Empty after a saga is recovered from its log."""
     baggage: _builtins.str
+    needs_compensation: _builtins.bool
+    """True if the coordinator may have to compensate this action. A participant that has no compensation for it rejects
+    the command before it takes effect.
+    """
     def __init__(
         self,
         *,
@@ -160,10 +165,11 @@ class Command(_message.Message):
         traceparent: _builtins.str = ...,
         tracestate: _builtins.str = ...,
         baggage: _builtins.str = ...,
+        needs_compensation: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id", "wait_for_locks", b"wait_for_locks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id", "wait_for_locks", b"wait_for_locks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -90,7 +90,8 @@ def _render(report: "AuditReport") -> "RenderableType":
     ]
     if not report.violations:
         return Group(*parts, PlainTextLine("no violations: all guarantees hold", "bold green"))
-    parts.append(PlainTextLine(f"{len(report.violations)} violations", "bold red"))
+    count = len(report.violations)
+    parts.append(PlainTextLine("1 violation" if count == 1 else f"{count} violations", "bold red"))
     labels = _label_names(report)
     table = ResponsiveTable("rule", *labels, "ids", "detail")
     for item in report.violations[:DISPLAY_ROWS_MAX]:

@@ -361,7 +361,7 @@ def _health_notes(process: "ProcessStatusReport") -> "Iterator[str]":
         yield f"{process.name}: 1 of {process.lease.members} replicas, owns {process.lease.sagas} sagas ({lease_info})"
     for component, seconds in process.lag_seconds.items():
         if seconds >= LAG_DISPLAY_THRESHOLD_SECONDS:
-            yield f"{process.name}: {component} lags by {seconds:.0f} s"
+            yield f"{process.name}: {seconds:.0f} s behind on {component}"
     for component, count in process.parked.items():
         yield f"{process.name}: {count} {component} parked"
     for peer, state in process.breakers.items():

@@ -239,11 +239,11 @@ def _apply_action(
 def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable":
     from dockyard_cli.tables import ResponsiveTable
 
-    table = ResponsiveTable("transaction", "kind", "status", "age", "reason or next step", "skippable steps")
+    table = ResponsiveTable("transaction", "kind", "status", "idle", "reason or next step", "skippable steps")
     for tx in transactions:
-        age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
+        idle, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]
-        table.add_row(tx["transaction_id"], tx["kind"], tx["status"], age, blocker, steps)
+        table.add_row(tx["transaction_id"], tx["kind"], tx["status"], idle, blocker, steps)
     return table
 
 

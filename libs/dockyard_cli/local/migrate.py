@@ -71,7 +71,7 @@ async def _migrate(task: _Task, name: str) -> None:
     """Migrate one service's database, or exit with a one-line description of the failure."""
     import traceback
 
-    from dockyard.db.schema import SchemaMismatchError, migrate
+    from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
 
     try:
         directory = find_migrations(task.system, name)
@@ -82,6 +82,7 @@ async def _migrate(task: _Task, name: str) -> None:
         own = [frame for frame in frames if frame.filename.startswith(task.system.sources)] or frames
         sys.exit(f"{name} cannot be imported: {_describe(error)} (in {own[-1].filename}, line {own[-1].lineno})")
     try:
+        require_migrations(name, directory)
         if await migrate(task.urls[name], directory):
             print(MIGRATED_MARKER + name, flush=True)
     except Exception as error:  # noqa: BLE001  (so may its migrations)

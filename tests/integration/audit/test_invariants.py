@@ -141,3 +141,17 @@ async def test_system_settles_when_messages_projections_and_prepared_transaction
     await execute(urls["trips"], "UPDATE projections SET sequence = 1")
     await execute(urls["hotels"], "UPDATE inbox SET number = 3")
     await wait_until_settled(urls, timeout_seconds=0)
+
+
+async def test_progress_is_reported_only_when_it_changes() -> None:
+    counts = [2, 2, 1]
+
+    @invariant
+    async def draining(_: Databases) -> AsyncIterator[Finding]:
+        if counts:
+            yield InFlight("work", counts.pop(0))
+
+    messages: list[str] = []
+    await audit({}, [draining], builtin=False, settle_seconds=WAIT_TIMEOUT_SECONDS, on_progress=messages.append)
+
+    assert len(messages) == len(set(messages)) == 2

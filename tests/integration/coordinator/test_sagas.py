@@ -242,3 +242,10 @@ async def test_shutdown_ends_a_wait(trips: Trips, hotels: FakeParticipant) -> No
 async def test_call_runs_an_action_without_a_saga(trips: Trips) -> None:
     assert await trips.sagas.call(RESERVE_ROOM, "t1", RoomRequest(3)) == Reservation(300, ARRIVAL)
     assert await trips.query("SELECT 1 FROM sagas") == []
+
+
+async def test_only_a_compensatable_saga_step_needs_a_compensation(trips: Trips, hotels: FakeParticipant) -> None:
+    await trips.run("completed")
+    await trips.run("completed", trips.tcc)
+
+    assert [command.step for command in hotels.commands if command.needs_compensation] == ["reserve-room"]

@@ -180,7 +180,7 @@ async def test_trail_shows_each_action_of_a_transaction_including_a_prepared_one
     trail = (await hotels.http.get("/v1/transactions/t/1/trail")).json()
 
     effects = [(effect["description"], effect["final"]) for effect in trail["active_effects"]]
-    assert effects == [("block done", True), ("reserve prepared", False)]
+    assert effects == [("recorded block as done", True), ("recorded reserve as prepared", False)]
     assert [(hold["description"], hold["until"]) for hold in trail["holds"]] == [
         ("rows locked by a prepared transaction", None)
     ]
@@ -257,3 +257,27 @@ async def test_wrong_declarations_fail_before_the_service_starts(hotels_url: str
     with pytest.raises(StartupError, match=r"add @handler\.confirm and @handler\.cancel"):
         async with run_service(service, hotels_url):
             pass
+
+
+async def test_trail_names_the_step_and_shows_an_empty_compensation(hotels: RunningService) -> None:
+    await hotels.execute(RESERVE, "t1", Rooms(), step="outbound")
+    for step in ("outbound", "return"):
+        await hotels.execute(RESERVE, "t1", None, UNDO, step=step)
+
+    trail = (await hotels.http.get("/v1/transactions/t1/trail")).json()
+
+    assert {event["description"] for event in trail["events"]} == {
+        "recorded outbound as done",
+        "recorded outbound as compensated",
+        "nothing to undo for return",
+    }
+
+
+async def test_action_without_a_needed_compensation_is_rejected_before_it_runs(hotels: RunningService) -> None:
+    commands = [make_command(action, Rooms(), "t1", needs_compensation=True) for action in (BLOCK, RESERVE)]
+    async with hotels.grpc() as channel:
+        blocked, reserved = await send_batch(channel, *commands)
+
+    assert "@block.compensate, or pass `compensate=False`" in blocked.rejection.message
+    assert reserved.HasField("result")
+    assert await phases(hotels) == ["act"]

@@ -149,6 +149,21 @@ async def test_service_process_generates_and_applies_a_migration(
     await _execute(url, "SELECT id FROM lamps")
 
 
+async def test_migrating_a_service_without_migrations_fails(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    (tmp_path / "lamps").mkdir()
+    (tmp_path / "lamps/main.py").write_text(MAIN)
+    command = [sys.executable, "-m", "dockyard", "lamps", "migrate"]
+    environment = {**os.environ, "DOCKYARD_LAMPS_DATABASE_URL": await make_database("lamps")}
+
+    process = await asyncio.create_subprocess_exec(
+        *command, cwd=tmp_path, env=environment, stderr=asyncio.subprocess.PIPE
+    )
+    _, errors = await process.communicate()
+
+    assert process.returncode != 0
+    assert b"has no migrations: run `dockyard migration create lamps " in errors
+
+
 @pytest.mark.parametrize("is_prepared", [True, False])
 async def test_blocked_migration_times_out_and_names_the_blocker(
     is_prepared: bool, make_database: DatabaseFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -1,6 +1,7 @@
 """Tests of gRPC command batches: each command gets its own result, error classification and request context."""
 
-from typing import Any
+import logging
+from typing import Any, cast
 
 import pytest
 
@@ -18,7 +19,7 @@ from dockyard.participant.grpc_command_execution import execute_batch
 from dockyard.participant.servicer import decode_request
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import Priority, RequestContext, current_request, use_request_context
-from dockyard.telemetry.tracing import save_context
+from dockyard.telemetry.tracing import current_ids, save_context
 from dockyard.v1 import participant_pb2
 from tests.participant_commands import DO, UNDO, summarise
 
@@ -126,3 +127,18 @@ async def test_action_has_a_deadline_and_compensation_has_critical_priority() ->
     do, undo = seen
     assert (do.deadline == pytest.approx(now + 5, abs=1), do.priority, do.attempt) == (True, Priority.NORMAL, 2)
     assert undo == RequestContext(priority=Priority.CRITICAL)
+
+
+async def test_unexpected_error_is_logged_with_its_ids(caplog: pytest.LogCaptureFixture) -> None:
+    trace_id, logged = "0af7651916cd43dd8448eb211c80319c", []
+
+    def record_ids(record: logging.LogRecord) -> bool:
+        logged.append((vars(record)["transaction_id"], vars(record)["step"], current_ids()[0]))
+        return True
+
+    with caplog.filtering(cast(logging.Filter, record_ids)):
+        await execute_batch(
+            [command("broken", step="debit", traceparent=f"00-{trace_id}-b7ad6b7169203331-01")], execute
+        )
+
+    assert logged == [("t1", "debit", trace_id)]

@@ -7,7 +7,7 @@ import pytest
 
 from dockyard.saga import timeline
 from dockyard.saga.definition import SagaPlan
-from dockyard.saga.log import LogRecord
+from dockyard.saga.log import LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -143,3 +143,10 @@ def test_timeline_describes_the_state_and_the_current_wait(
 ) -> None:
     assert timeline.describe_state(fold(entries)) == state
     assert timeline.describe_wait_since(CHECKOUT, records(*entries)) == expected_wait
+
+
+def test_saga_that_was_first_logged_at_a_takeover_shows_its_stored_start_time() -> None:
+    log = records(Started(), TakenOver("run_2"))
+    saga = StoredSaga(SagaInstance("o1", "checkout", 1, None, "", NOON), "running", log)
+
+    assert [event.at for event in timeline.saga_events(saga)] == [NOON, log[1].at]

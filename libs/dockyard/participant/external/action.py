@@ -134,6 +134,15 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         prefetch = self._functions.prefetch = Prefetch(load)
         return prefetch
 
+    @property
+    def missing_compensation(self) -> str | None:
+        """The decorator that would declare the action's compensation, or None if it has one."""
+        return (
+            None
+            if CallKind.COMPENSATE in self._functions.by_kind
+            else self._functions.decorator_name(CallKind.COMPENSATE)
+        )
+
     def start(self, context: ServiceContext) -> None:
         """Start the action for one run. Raises `StartupError` if it has only some of the TCC functions."""
         missing = [kind for kind in TCC_KINDS if kind not in self._functions.by_kind]

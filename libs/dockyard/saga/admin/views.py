@@ -77,7 +77,7 @@ def _log_entries(service: str, target: SagaTarget) -> Iterator[TimelineEntry]:
     remote = {
         step.name: step.do.action.participant for step in target.saga.plan.steps if isinstance(step.do, RemoteCall)
     }
-    for event in timeline.to_events(target.stored.records):
+    for event in timeline.saga_events(target.stored):
         actor = remote.get(event.step, service)
         yield TimelineEntry(
             event.at, actor, event.description, event.step, event.attempt, event.detail, TimelineEntryKind.LOG
