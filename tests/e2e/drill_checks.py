@@ -18,7 +18,7 @@ COMMANDS = sorted({*drill_commands().values(), *(f"dockyard drill {name}" for na
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_drill_passes(command: str) -> None:
-    arguments = [sys.executable, "-m", *shlex.split(command), "--seconds", "5"]
+    arguments = [sys.executable, "-m", "dockyard_cli", *shlex.split(command)[1:], "--seconds", "5"]
 
     result = subprocess.run(arguments, capture_output=True, text=True, timeout=DRILL_TIMEOUT_SECONDS, check=False)
 

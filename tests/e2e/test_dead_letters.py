@@ -49,5 +49,5 @@ def test_an_unknown_message_or_service_gives_a_clear_error(platform: LocalPlatfo
     missing = dockyard(platform, "dead-letters", "retry", "order", "99", *AUDIT_OPTIONS)
     error = json.loads(missing.stderr)["error"]
     assert (missing.returncode, error["code"], error["detail"]) == (1, "not-found", "no dead letter has the id 99")
-    unknown = dockyard(platform, "dead-letters", "retry", "psp", "99", *AUDIT_OPTIONS)
-    assert (unknown.returncode, "psp does not consume messages" in unknown.stderr) == (2, True)
+    unknown = dockyard(platform, "dead-letters", "retry", "billing", "99", *AUDIT_OPTIONS)
+    assert (unknown.returncode, "unknown service billing" in unknown.stderr) == (2, True)

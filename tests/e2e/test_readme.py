@@ -194,7 +194,8 @@ def test_the_command_line_has_the_documented_drill(command: str) -> None:
 
     Drills take minutes and saturate the machine, so only `make test-drills` runs them.
     """
-    subprocess.run([sys.executable, "-m", *shlex.split(command), "--help"], capture_output=True, check=True)
+    _, *arguments = shlex.split(command)
+    subprocess.run([sys.executable, "-m", "dockyard_cli", *arguments, "--help"], capture_output=True, check=True)
 
 
 @pytest.mark.parametrize("page", ["README.md", "CONTRIBUTING.md", "docs/walkthrough.md", "docs/configuration.md"])

@@ -78,7 +78,8 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
                 Path(
                     max_length=NAME_LENGTH_MAX,
                     pattern=f"^{NAME_PATTERN.pattern}$",
-                    description="A name from `GET /v1/projections`.",
+                    description="Replace the example with a name from `GET /v1/projections`.",
+                    examples=["trip_list"],
                 ),
             ],
             key: Annotated[str, Depends(idempotency_key)],

@@ -113,11 +113,12 @@ class ServiceDefinition(Generic[S]):
     build: ServiceFactory[S]
     metadata: MetaData | None = None
 
-    def __post_init__(self) -> None:
-        """Exit with a usage hint if the service's module is run directly, which would otherwise do nothing."""
-        spec = getattr(sys.modules["__main__"], "__spec__", None)
-        if spec is not None and spec.name == f"{self.name}.main":
-            sys.exit(f"start {self.name} with `python -m dockyard {self.name} [migrate]`")
+
+def exit_if_run_directly(name: str) -> None:
+    """Exit with a usage hint if a service's module `main` is run directly, which would otherwise do nothing."""
+    spec = getattr(sys.modules["__main__"], "__spec__", None)
+    if spec is not None and spec.name == f"{name}.main":
+        sys.exit(f"start {name} with `python -m dockyard {name} [migrate]`")
 
 
 def load_definition(package: str) -> ServiceDefinition[Any]:

@@ -73,7 +73,7 @@ from dockyard.saga.builder import Saga
 from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
-from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition
+from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition, exit_if_run_directly
 from dockyard.transaction import Transaction
 from dockyard.v1 import projections_pb2_grpc
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
@@ -150,6 +150,7 @@ class Service(Generic[S]):
         migrations: Path | None = None,
         description: str = "",
     ) -> None:
+        exit_if_run_directly(name)
         self.name = name
         self.metadata = metadata
         self.migrations = migrations
