@@ -80,14 +80,14 @@ class _History:
         current = connection.scalar(text(f"SELECT version_num FROM {self.version_table}"))  # noqa: S608  (a constant)
         return current or "", (tables[self.version_table] or "").removeprefix(_OLDEST_CODE)
 
-    def check(self, connection: Connection, database: str) -> None:
+    def check(self, connection: Connection, database: str, package: str) -> None:
         """Raise `SchemaMismatchError` unless these migrations' code works with the database's revision."""
         revisions = [script.revision for script in self.read_scripts()]
         current, oldest_code = self.read_revision(connection)
         found = f"database {database} has {self.owner} schema revision {current or 'none'}"
         if not current or current in revisions[1:]:
             raise SchemaMismatchError(
-                f"{found}, but this version needs {revisions[0]}: run `python -m dockyard PACKAGE migrate`"
+                f"{found}, but this version needs {revisions[0]}: run `python -m dockyard {package} migrate`"
             )
         if current not in revisions and oldest_code not in revisions:
             raise SchemaMismatchError(
@@ -127,13 +127,14 @@ def require_migrations(service: str, directory: Path | None) -> None:
         )
 
 
-async def check_schema(database: Database, directory: Path | None) -> None:
+async def check_schema(database: Database, directory: Path | None, package: str = "PACKAGE") -> None:
     """Check that the running service's code is compatible with the schema of its database.
 
     Args:
         database: The service's database.
         directory: The service's `migrations` directory, which has passed `require_migrations`, or None if the service
             has no tables of its own.
+        package: The service's package, for the command that the error message suggests.
 
     Raises:
         SchemaMismatchError: If the schema is older than the code, or newer and incompatible with it.
@@ -142,9 +143,9 @@ async def check_schema(database: Database, directory: Path | None) -> None:
     await database.check_server()
     with translate_errors(database.name):
         async with database.engine.connect() as connection:
-            await connection.run_sync(_FRAMEWORK.check, database.name)
+            await connection.run_sync(_FRAMEWORK.check, database.name, package)
             if directory is not None:
-                await connection.run_sync(_service_history(directory).check, database.name)
+                await connection.run_sync(_service_history(directory).check, database.name, package)
 
 
 async def migrate(url: str, directory: Path | None = None) -> bool:

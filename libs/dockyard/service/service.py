@@ -588,7 +588,7 @@ class Service(Generic[S]):
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
                 require_migrations(self.name, self.migrations)
-                await check_schema(self.context.database, self.migrations)
+                await check_schema(self.context.database, self.migrations, self.name)
                 for resource in self._resources:
                     await resource.open(self.context)
                 yield self.context
