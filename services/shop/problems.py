@@ -37,6 +37,7 @@ document_error("unknown-product", "The catalogue has no such product.", Rejected
 document_error("zone-not-served", "No carrier delivers to this zone.", RejectedError)
 
 # Payments
+document_error("authorisation-voided", "The authorisation was voided before it took effect.", RejectedError)
 document_error("card-declined", "The issuer declined the card.", USE_OTHER_CARD, RejectedError)
 document_error(
     "card-decryption-failed",
@@ -47,7 +48,6 @@ document_error("charge-authorised", "The charge is authorised but has not been c
 document_error("charge-captured", "The charge was captured. It can be refunded but not voided.", RejectedError)
 document_error("charge-voided", "The charge was voided and can no longer be authorised or captured.", RejectedError)
 document_error("insufficient-funds", "The card has insufficient funds.", USE_OTHER_CARD, RejectedError)
-document_error("not-a-charge", "The operation recorded under this key is not a charge.", RejectedError)
 document_error("provider-response-lost", "The payment provider's response did not arrive.", InDoubtError)
 document_error("provider-busy", "The payment provider is temporarily not accepting requests.", UnavailableError)
 document_error(

@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import sys
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
@@ -28,9 +29,9 @@ SERVICES: dict[str, dict[str, str]] = {
 
 @pytest.mark.parametrize("service", SERVICES)
 def test_running_the_main_module_directly_prints_the_right_command(service: str) -> None:
-    result = forked_module_runner.run(
-        f"{service}.main", "migrate", environ=os.environ, timeout_seconds=WAIT_TIMEOUT_SECONDS
-    )
+    # A new interpreter, because a forked one may already have declared the service.
+    command = [sys.executable, "-m", f"{service}.main", "migrate"]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_TIMEOUT_SECONDS, check=False)
     assert (result.returncode, result.stdout) == (1, "")
     assert f"start {service} with `python -m dockyard {service} [migrate]`" in result.stderr
 
