@@ -12,10 +12,10 @@ import pytest
 import yaml
 
 from dockyard.runtime.settings import load_settings
+from dockyard.service.serve import load_definition
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
 from tests.e2e.test_readme import quick_start_commands
 from tests.shop_system import SERVICES, SHOP
-from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]
 VERSIONS = ("1.35", "1.36", "1.37")
@@ -104,7 +104,9 @@ def app_name(pod: Manifest) -> str:
 def test_readme_kubernetes_commands_work(tmp_path: Path) -> None:
     """Check that the README's Kubernetes commands work, without running `make` or applying the manifests."""
     shutil.copytree(ROOT / "k8s", tmp_path / "k8s", ignore=shutil.ignore_patterns("secrets"))
-    (tmp_path / ".venv").symlink_to(ROOT / ".venv")
+    shutil.copy(ROOT / "dockyard.toml", tmp_path)
+    for name in (".venv", "services"):
+        (tmp_path / name).symlink_to(ROOT / name)
     prepare, make_secrets, apply = quick_start_commands("kubectl")
     assert prepare == "make setup images"
     run(*make_secrets.split(), cwd=tmp_path)
@@ -234,7 +236,7 @@ def test_manifest_environment_is_valid_for_each_service(
         with monkeypatch.context() as patched:
             for name, value in environ.items():
                 patched.setenv(name, value)
-            settings = load_settings(SETTINGS[service.name])
+            settings = load_settings(load_definition(service.package).settings)
         assert settings.host == "0.0.0.0"  # noqa: S104
         assert bool(settings.tls_directory) == (overlay != "dev")
 

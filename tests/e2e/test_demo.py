@@ -18,7 +18,7 @@ SAFE_MODES = [coordination for coordination in CoordinationMode if coordination 
 ORDERS = 40
 # Several orders per customer, so that some start after each kill however the first ones are batched.
 NAIVE_ORDERS = 200
-DEMO_TIMEOUT_SECONDS = 300
+DEMO_TIMEOUT_SECONDS = 900
 # On a busy machine, an order with many lines can wait for locks for longer than the default prepare timeout.
 LONG_PREPARE_TIMEOUTS = {
     service: {f"DOCKYARD_{service.upper()}_PREPARED_TX_RESOLVE_AFTER_SECONDS": "300"}

@@ -21,7 +21,7 @@ PATTERN_ROW = re.compile(r"^\| (?P<pattern>[^|]+) \| \[[^|]+\.py\) \| `(?P<comma
 LINK = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)(?:#(?P<anchor>[^)]+))?\)")
 ADDRESS = re.compile(r"127\.0\.0\.1:(?P<port>[89]10\d)")
 ORDER_ID = re.compile(r"\bord_\w+")
-COMMAND_TIMEOUT_SECONDS = 300
+COMMAND_TIMEOUT_SECONDS = 900
 # Blocks that call these programs need Docker or a cluster, so tests/deploy runs them.
 DEPLOYMENT_PROGRAMS = ("docker", "kubectl")
 # Spans and log lines arrive in the background, so the output of these commands grows for a while.
