@@ -7,6 +7,7 @@ starts, because a new version may contain a fix. See docs/patterns.md.
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 from sqlalchemy import Double, bindparam, text
 
@@ -47,8 +48,9 @@ RETRY_DELAY_SECONDS_MAX = 3600.0
 # Maximum number of quarantined streams retried in one transaction.
 RETRY_BATCH_SIZE_MAX = 20
 REASON_LENGTH_MAX = 500
-# The SQLSTATE classes for data exceptions and constraint violations. Only these can be caused by a single event.
-BAD_DATA_SQLSTATES = ("22", "23")
+# The SQLSTATE classes that a single event can cause: data exceptions, constraint violations, and exceeded limits such
+# as the size of an index entry.
+BAD_DATA_SQLSTATES = ("22", "23", "54")
 
 log = get_logger(__name__)
 
@@ -167,11 +169,9 @@ class ProjectionUpdater:
     async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         position, quarantine = await self._lock_checkpoint(connection)
         page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
-        quarantined = (
-            await self._find_quarantined(connection, {event.stream_id for event in page.events})
-            if quarantine.count
-            else ()
-        )
+        # Query even if `quarantine.count` is 0: it omits what another replica committed during the wait for the lock.
+        stream_ids = {event.stream_id for event in page.events}
+        quarantined = await self._find_quarantined(connection, stream_ids) if stream_ids else ()
         events = [
             event
             for event in page.events
@@ -198,12 +198,11 @@ class ProjectionUpdater:
         return set((await connection.execute(SELECT_QUARANTINED, params)).column())
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
-        """Apply events to the read model one event stream at a time, setting each failing stream aside for a retry."""
-        streams: dict[str, list[StoredEvent]] = {}
-        for event in events:
-            streams.setdefault(event.stream_id, []).append(event)
-        for stream_id, stream_events in streams.items():
-            await self._apply_or_quarantine(connection, stream_id, stream_events)
+        """Apply events in their global order, and quarantine each stream from the point at which it fails."""
+        failed: set[str] = set()
+        for stream_id, consecutive in groupby(events, key=lambda event: event.stream_id):
+            if stream_id not in failed and not await self._apply_or_quarantine(connection, stream_id, [*consecutive]):
+                failed.add(stream_id)
 
     async def _retry_quarantined(self) -> None:
         """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""

@@ -1,6 +1,7 @@
 """Tests that the projector applies each event to a read model once, in order, and quarantines failing streams."""
 
 import asyncio
+import secrets
 from collections.abc import Sequence
 
 import pytest
@@ -32,6 +33,7 @@ TABLE = """
 """
 INSERT_ROW = text("INSERT INTO shown (stream_id, version, weight) VALUES (:stream_id, :version, :weight)")
 SELECT_ROWS = text("SELECT stream_id || ' ' || version FROM shown ORDER BY number")
+SELECT_BLOCKED = "SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))"
 
 
 class SampleProjection:
@@ -211,6 +213,46 @@ async def test_data_rejected_by_the_database_quarantines_only_its_stream(
     await append_events(database, "b")
     await sample.projector.step()
     assert (await sample.rows(), await sample.quarantined()) == (["b 1"], {"a": 1})
+
+
+async def test_a_value_too_large_for_an_index_quarantines_only_its_stream(
+    url: str, database: Database, sample: SampleProjection
+) -> None:
+    await execute_all(url, "CREATE INDEX ON shown (stream_id, stream_id)")
+    long_id = secrets.token_hex(1000)
+    await append_events(database, long_id)
+    await append_events(database, "b")
+    await sample.projector.step()
+    assert (await sample.rows(), await sample.quarantined()) == (["b 1"], {long_id: 1})
+
+
+async def test_a_failing_stream_does_not_reorder_the_events_of_the_others(
+    database: Database, sample: SampleProjection
+) -> None:
+    await append_events(database, "a")
+    await append_events(database, "broken", "Teleported")
+    await append_events(database, "b")
+    await append_events(database, "broken", after=1)
+    await append_events(database, "a", after=1)
+    await sample.projector.step()
+    assert await sample.rows() == ["a 1", "b 1", "a 2"]
+
+
+async def test_a_replica_that_waited_for_the_checkpoint_sees_a_new_quarantine(
+    url: str, database: Database, sample: SampleProjection
+) -> None:
+    await sample.projector.step()
+    await append_events(database, "broken", "Teleported", "Confirmed")
+    quarantine_the_first_event = """
+        UPDATE projections SET sequence = 1;
+        INSERT INTO quarantined_streams (projection, stream_id, reason, from_position, retry_at)
+        VALUES ('shown', 'broken', 'a bug', 1, now() + interval '1 day')
+    """
+    async with open_transaction(url, quarantine_the_first_event) as other, asyncio.TaskGroup() as group:
+        group.create_task(sample.projector.step())
+        await until(lambda: other.fetch(SELECT_BLOCKED))
+        await other.execute("COMMIT")
+    assert await sample.rows() == []
 
 
 async def test_a_quarantined_stream_resumes_in_order_once_it_can_be_applied(
