@@ -9,7 +9,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
-from dockyard.errors import UnavailableError
+from dockyard.errors import ConflictError, UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
@@ -53,7 +53,7 @@ class Projection:
             raise ValueError(f"list the tables that projection {name} writes, so that a rebuild can replace them")
         self.name = name
         self._classes = {definition_of(cls).name: cls for cls in ([of] if isinstance(of, type) else of)}
-        self._tables = [item.name if isinstance(item, Table) else item.__table__.name for item in tables]
+        self._tables = [item if isinstance(item, Table) else item.__table__ for item in tables]
         self._handler = handler
         self._get_context = get_context
 
@@ -101,11 +101,18 @@ class Projection:
         Repeat the call with the same idempotency `key`, on any replica, until the result's `is_done` is true.
 
         Raises:
-            ConflictError: If another rebuild is running, or a view or foreign key depends on one of the tables.
+            ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, or a table
+                is declared with a schema.
         """
-        context = self._get_context()
+        # A qualified name bypasses the search path, so the handler would write to the live table and not to its copy.
+        if qualified := [item.fullname for item in self._tables if item.schema]:
+            raise ConflictError(
+                f"cannot rebuild {', '.join(qualified)}: declare the tables of a projection without a schema",
+                code="rebuild-not-allowed",
+            )
+        context, names = self._get_context(), [item.name for item in self._tables]
         rebuilder = ProjectionRebuilder(
-            context.settings.database_url, self.name, self._classes, self._tables, self._apply, context.clock
+            context.settings.database_url, self.name, self._classes, names, self._apply, context.clock
         )
         return await rebuilder.resume(key)
 

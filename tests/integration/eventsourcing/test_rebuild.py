@@ -2,20 +2,21 @@
 
 import asyncio
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 import httpx
 import pytest
-from sqlalchemy import func, select
+from sqlalchemy import MetaData, func, insert, select
 
-from dockyard import ConflictError
+from dockyard import ConflictError, RecordedEvent
+from dockyard.db import Connection
 from dockyard.eventsourcing import Projection, RebuildProgress, projection_updater
 from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP
 from dockyard.runtime import failpoints
 from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
-from tests.integration.eventsourcing.trips import TripRow, TripService, run_trips
+from tests.integration.eventsourcing.trips import Base, Trip, TripRow, TripService, run_trips
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 # Small, so that a few trips fill several batches.
@@ -174,6 +175,19 @@ async def test_rebuild_reports_objects_that_depend_on_a_table(trips: TripService
     await trips.rows("CREATE VIEW report AS SELECT status, count(*) FROM trip_rows GROUP BY status")
     with pytest.raises(ConflictError, match=r"report depends on table public\.trip_rows"):
         await rebuild(trips.view)
+
+
+async def test_rebuild_refuses_a_table_with_an_explicit_schema(url: str) -> None:
+    table = Base.metadata.tables["event_counts"].to_metadata(MetaData(), schema="public")
+
+    async def apply(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+        await connection.session.execute(insert(table).values(type="any", count=len(events)))
+
+    async with run_trips(url, background_tasks=False) as trips:
+        await trips.request("t1")
+        projection = Projection("qualified", Trip, [table], apply, lambda: trips.service.context)
+        with pytest.raises(ConflictError, match=r"public\.event_counts"):
+            await rebuild(projection)
 
 
 async def test_admin_api_lists_and_rebuilds_projections(trips: TripService) -> None:
