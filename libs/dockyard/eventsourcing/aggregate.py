@@ -1,11 +1,13 @@
 """The base class of event-sourced aggregates. It does no I/O, so domain modules can use it."""
 
-from collections.abc import Callable, Iterable, Sequence
+import inspect
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import Any, ClassVar, Self
 
-from dockyard.eventsourcing.events import EventCodec
+from dockyard.eventsourcing.events import EventCodec, EventSchema
 from dockyard.eventsourcing.snapshots import SnapshotCodec
 
 
@@ -50,7 +52,7 @@ class Aggregate:
     - `snapshot_every`: store the annotated attributes after every so many events, so that loading reads only the later
       events. Defaults to 0, no snapshots.
     - `snapshot_version`: increase it when `apply` starts to derive a different state from the same events. Older
-      snapshots are then ignored, as they are after an annotation has changed.
+      snapshots are then ignored, as they are after an annotation or the version of an event has changed.
 
     Attributes:
         id: The aggregate's id, unique within its type.
@@ -59,24 +61,26 @@ class Aggregate:
     """
 
     _definition: ClassVar[AggregateDefinition]
-    # The class attributes that are collections, of which each instance needs its own copy.
+    # The class attributes that are mutable, of which each instance needs its own copy.
     _mutable_defaults: ClassVar[Sequence[str]]
 
     def __init_subclass__(
         cls, *, events: Iterable[type] = (), name: str = "", snapshot_every: int = 0, snapshot_version: int = 1
     ) -> None:
-        snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version) if snapshot_every else None
-        cls._definition = AggregateDefinition(name or cls.__name__, EventCodec(events), snapshots)
-        cls._mutable_defaults = tuple(
-            key for key in dir(cls) if not key.startswith("__") and isinstance(getattr(cls, key), list | dict | set)
-        )
+        codec = EventCodec(events)
+        snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version, codec.versions) if snapshot_every else None
+        cls._definition = AggregateDefinition(name or cls.__name__, codec, snapshots)
+        cls._mutable_defaults = _find_mutable_defaults(cls)
 
     def __init__(self, id: str) -> None:  # noqa: A002  (the attribute's name)
         self.id = id
         self.version = 0
         self.position = 0
         self._recorded: list[Any] = []
+        # The serialised events that no transaction has taken yet.
+        self._pending: list[tuple[EventSchema, bytes]] = []
         self._on_record: Callable[[Any], None] | None = None
+        self._is_read_only = False
         for name in self._mutable_defaults:
             setattr(self, name, deepcopy(getattr(self, name)))
 
@@ -108,15 +112,30 @@ class Aggregate:
         """Apply a new event, which is stored when the aggregate's transaction commits.
 
         Raises:
-            TypeError: If the class statement does not list the event's class in `events`.
+            TypeError: If the class statement does not list the event's class in `events`, or a value in the event
+                does not match its annotation.
             RuntimeError: If the aggregate was read from a repository, or its transaction has committed.
         """
         if type(event) not in self._definition.events:
             raise TypeError(f"add {type(event).__name__} to `events` in the class statement of {type(self).__name__}")
+        if self._is_read_only:
+            raise RuntimeError(
+                f"{type(event).__name__} would not be stored: change an aggregate that came from `tx.load`"
+            )
+        # Serialise first: `apply` may keep a list from the event, and change it for a later event.
+        encoded = self._definition.events.encode(event)
         advance(self, event)
         self._recorded.append(event)
+        self._pending.append(encoded)
         if self._on_record is not None:
             self._on_record(event)
+
+
+def _find_mutable_defaults(cls: type) -> Sequence[str]:
+    """Return the mutable class attributes, except for a `ClassVar`. As in dataclasses, unhashable means mutable."""
+    hints = {key: hint for base in reversed(cls.__mro__) for key, hint in inspect.get_annotations(base).items()}
+    keys = [key for key in dir(cls) if not key.startswith("__") and "ClassVar" not in str(hints.get(key))]
+    return tuple(key for key in keys if not isinstance(getattr(cls, key), Hashable | MappingProxyType))
 
 
 def definition_of(cls: type[Aggregate]) -> AggregateDefinition:
@@ -132,9 +151,20 @@ def advance(aggregate: Aggregate, event: object) -> None:
 
 def set_recorder(aggregate: Aggregate, on_record: Callable[[Any], None]) -> None:
     """Pass each event that the aggregate records from now on to `on_record`."""
-    aggregate._on_record = on_record
+    aggregate._on_record, aggregate._is_read_only = on_record, False
+
+
+def make_read_only(aggregate: Aggregate) -> None:
+    """Make `record` raise, because no transaction would store the event."""
+    aggregate._on_record, aggregate._is_read_only = None, True
+
+
+def take_pending(aggregate: Aggregate) -> Sequence[tuple[EventSchema, bytes]]:
+    """Return the schema and payload of each event that was recorded since the last call."""
+    pending, aggregate._pending = aggregate._pending, []
+    return pending
 
 
 def is_new(aggregate: Aggregate) -> bool:
     """Return whether the aggregate has recorded all of its events itself, and no transaction has had it yet."""
-    return aggregate._on_record is None and aggregate.version == len(aggregate.recorded_events)
+    return aggregate.version == len(aggregate._pending) and aggregate._on_record is None

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec
 
 E = TypeVar("E")
@@ -80,10 +81,24 @@ class EventCodec:
     def __contains__(self, event_class: type) -> bool:
         return event_class in self._by_class
 
+    @property
+    def versions(self) -> Mapping[str, int]:
+        """The current schema version of each event, by stored name."""
+        return {name: schema.version for name, (schema, _) in self._by_name.items()}
+
     def encode(self, domain_event: object) -> tuple[EventSchema, bytes]:
-        """Return an event's schema and its JSON payload."""
+        """Return an event's schema and its JSON payload.
+
+        Raises:
+            TypeError: If a value does not match its annotation. Storing it would make the aggregate unreadable.
+        """
         schema, codec = self._by_class[type(domain_event)]
-        return schema, msgspec.json.encode(codec.to_json(domain_event))
+        payload = msgspec.json.encode(codec.to_json(domain_event))
+        try:
+            codec.from_json(msgspec.json.decode(payload))
+        except InvalidRequestError as error:
+            raise TypeError(f"the event could not be read after it is stored: {error.message}") from error
+        return schema, payload
 
     def decode(self, name: str, version: int, payload: str) -> Any:
         """Deserialise a stored event, after converting it from `version` to the current schema.

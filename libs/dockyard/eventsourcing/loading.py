@@ -1,12 +1,13 @@
 """Reconstruction of aggregates from their snapshots and stored events."""
 
-from collections.abc import Collection, Sequence
-from typing import TypeVar
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, TypeVar
 
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of, set_recorder
+from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of, make_read_only
 from dockyard.eventsourcing.events import RecordedEvent
+from dockyard.eventsourcing.snapshots import SNAPSHOT_ERRORS, SnapshotCodec
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
 
@@ -21,7 +22,7 @@ async def load_aggregates(
     """Load the aggregates that exist, by id, in one query. An unreadable one maps to its error."""
     store = PostgresEventStore(connection)
     if snapshots := definition_of(cls).snapshots:
-        streams = await store.load_from_snapshots(definition_of(cls).name, ids, snapshots.schema)
+        streams = await _load_from_snapshots(store, definition_of(cls).name, ids, snapshots)
     else:
         streams = {key: (None, events) for key, events in (await store.load(definition_of(cls).name, ids)).items()}
     loaded: dict[str, A | UnavailableError] = {}
@@ -33,7 +34,21 @@ async def load_aggregates(
     return loaded
 
 
-def restore(cls: type[A], events: Sequence[StoredEvent], state: str | None = None) -> A:
+async def _load_from_snapshots(
+    store: PostgresEventStore, stream_type: str, ids: Collection[str], snapshots: SnapshotCodec
+) -> Mapping[str, tuple[dict[str, Any] | None, Sequence[StoredEvent]]]:
+    """Load each stream's decoded snapshot and its events from there on, or all events if the snapshot is unreadable."""
+    streams: dict[str, tuple[dict[str, Any] | None, Sequence[StoredEvent]]] = {}
+    for key, (state, events) in (await store.load_from_snapshots(stream_type, ids, snapshots.schema)).items():
+        try:
+            streams[key] = (None if state is None else snapshots.decode(state), events)
+        except SNAPSHOT_ERRORS as error:  # A class that an annotation names has changed.
+            log.warning("event store: ignoring an unreadable snapshot", extra={"stream_id": key, "error": str(error)})
+            streams[key] = (None, (await store.load(stream_type, [key]))[key])
+    return streams
+
+
+def restore(cls: type[A], events: Sequence[StoredEvent], state: Mapping[str, Any] | None = None) -> A:
     """Build a read-only aggregate from its events. With a snapshot's `state`, the first event is already applied.
 
     Raises:
@@ -42,8 +57,8 @@ def restore(cls: type[A], events: Sequence[StoredEvent], state: str | None = Non
     """
     aggregate, definition = cls(events[0].stream_id), definition_of(cls)
     try:
-        if definition.snapshots and state is not None:
-            vars(aggregate).update(definition.snapshots.decode(state), version=events[0].version)
+        if state is not None:
+            vars(aggregate).update(state, version=events[0].version)
         for event in events[state is not None :]:
             advance(aggregate, definition.events.decode(event.type, event.schema_version, event.data))
     except Exception as error:  # Upcasters and `apply` may raise anything.
@@ -54,15 +69,6 @@ def restore(cls: type[A], events: Sequence[StoredEvent], state: str | None = Non
     aggregate.position = events[-1].position
     make_read_only(aggregate)
     return aggregate
-
-
-def make_read_only(aggregate: Aggregate) -> None:
-    """Make `record` raise, because no transaction would store the event."""
-    set_recorder(aggregate, _reject_event)
-
-
-def _reject_event(event: object) -> None:
-    raise RuntimeError(f"{type(event).__name__} would not be stored: change an aggregate that came from `tx.load`")
 
 
 def to_recorded(cls: type[Aggregate], event: StoredEvent) -> RecordedEvent:

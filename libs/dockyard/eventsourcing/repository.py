@@ -35,7 +35,7 @@ class Repository(Generic[A]):
         """Return an aggregate's current state, or its state at a past `version` or `time`.
 
         Raises:
-            NotFoundError: If the aggregate does not exist, or did not exist at that point.
+            NotFoundError: If the aggregate does not exist, did not exist at `time`, or has not reached `version`.
             UnavailableError: If the database is unavailable, or this replica cannot read the events.
         """
         if version is not None or time is not None:
@@ -93,6 +93,8 @@ class Repository(Generic[A]):
 
     async def _get_as_of(self, aggregate_id: str, version: int | None, time: datetime | None) -> A:
         events = await self._load_events(aggregate_id)
+        if version is not None and version > events[-1].version:
+            raise NotFoundError(f"{aggregate_id} has no version {version}; its latest version is {events[-1].version}")
         # Timestamps come from different clocks, so a later event may have an earlier time. Cut by version.
         versions = [
             event.version

@@ -8,9 +8,18 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import ConflictError, DockyardError, NotFoundError, UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate, definition_of, is_new, set_recorder
-from dockyard.eventsourcing.loading import load_aggregates, make_read_only
+from dockyard.eventsourcing.aggregate import (
+    Aggregate,
+    definition_of,
+    is_new,
+    make_read_only,
+    set_recorder,
+    take_pending,
+)
+from dockyard.eventsourcing.loading import load_aggregates
+from dockyard.eventsourcing.snapshots import SNAPSHOT_ERRORS
 from dockyard.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, Snapshot
+from dockyard.telemetry.logs import get_logger
 
 if TYPE_CHECKING:
     from dockyard.transaction import Transaction
@@ -19,6 +28,8 @@ A = TypeVar("A", bound=Aggregate)
 
 EventListener = Callable[["Transaction", Any, Any], None]
 CommitListener = Callable[[Sequence[Any]], None]
+
+log = get_logger(__name__)
 
 
 class Listeners:
@@ -56,10 +67,9 @@ def add(tx: "Transaction", aggregate: Aggregate) -> None:
         raise _already_exists_error(aggregate)
     aggregates[cls, aggregate.id] = aggregate
     set_recorder(aggregate, partial(_on_record, tx, aggregate))
-    events = list(aggregate.recorded_events)
-    for version, event in enumerate(events, start=1):
-        _buffer(tx, aggregate, event, version)
-    for event in events:
+    if aggregate.version:
+        _buffer(tx, aggregate)
+    for event in list(aggregate.recorded_events):
         _notify(tx, aggregate, event)
 
 
@@ -102,7 +112,7 @@ def _get_tracked(unit: UnitOfWork) -> _Tracked:
 
 
 def _on_record(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
-    _buffer(tx, aggregate, event, aggregate.version)
+    _buffer(tx, aggregate)
     _notify(tx, aggregate, event)
 
 
@@ -111,17 +121,22 @@ def _notify(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
         listener(tx, aggregate, event)
 
 
-def _buffer(tx: "Transaction", aggregate: Aggregate, event: object, version: int) -> None:
-    """Serialise the event that takes an aggregate to `version`, for the unit's next flush."""
-    cls = type(aggregate)
+def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
+    """Keep an aggregate's pending events, and a snapshot if one is due, for the unit's next flush."""
+    cls, pending = type(aggregate), take_pending(aggregate)
+    previous_version = aggregate.version - len(pending)
     changes = _get_tracked(tx.unit).changes.setdefault(cls, {})
-    change = changes.setdefault(aggregate.id, _Change(aggregate, version - 1))
-    schema, payload = definition_of(cls).events.encode(event)
-    change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version))
+    change = changes.setdefault(aggregate.id, _Change(aggregate, previous_version))
+    for schema, payload in pending:
+        change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version))
     if snapshots := definition_of(cls).snapshots:
         snapshots.check(aggregate)  # At every event, so that a missing annotation shows in the first test.
-        if version % snapshots.every == 0:
-            change.snapshot = Snapshot(aggregate.version, snapshots.encode(aggregate))
+        if aggregate.version // snapshots.every > previous_version // snapshots.every:
+            try:
+                change.snapshot = Snapshot(aggregate.version, snapshots.encode(aggregate))
+            except SNAPSHOT_ERRORS as error:
+                extra = {"stream_id": aggregate.id, "error": str(error)}
+                log.warning("event store: cannot take a snapshot; check the aggregate's annotations", extra=extra)
     tx.unit.defer(_write_changes, None)
 
 

@@ -47,6 +47,13 @@ async def test_state_history_and_past_states_come_from_the_events(trips: TripSer
         await trips.confirm("t2")
 
 
+async def test_a_version_that_does_not_exist_yet_is_not_found(trips: TripService) -> None:
+    await trips.request("t1", "Oslo")
+    assert (await trips.trips.get("t1", version=2)).version == 2
+    with pytest.raises(NotFoundError, match="no version 3; its latest version is 2"):
+        await trips.trips.get("t1", version=3)
+
+
 async def test_a_past_state_skips_no_event_despite_clock_skew(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga")
     await trips.rows("UPDATE events SET recorded_at = recorded_at + interval '1 hour' WHERE version = 2")
@@ -107,6 +114,13 @@ async def test_an_event_that_no_transaction_would_store_is_refused(trips: TripSe
     for trip in (await trips.request("t1"), await trips.trips.get("t1")):
         with pytest.raises(RuntimeError, match="would not be stored"):
             trip.confirm(1)
+
+
+async def test_a_refused_event_does_not_change_what_other_requests_read(trips: TripService) -> None:
+    trip = await trips.request("t1")
+    with pytest.raises(RuntimeError, match="would not be stored"):
+        trip.confirm(1)
+    assert (await trips.trips.wait_for("t1", is_confirmed, 0)).status == "requested"
 
 
 async def test_a_failed_handler_in_a_batch_stores_and_announces_nothing(trips: TripService) -> None:
