@@ -32,7 +32,7 @@ def create(
     system = System.find()
     if service not in system.services:
         raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
-    options = PlatformOptions(services=(service,), provision_only=True, system=system)
+    options = PlatformOptions(services=(service,), provision_only=True, migrate=False, system=system)
     print_stderr("starting a temporary database")
     with temporary_platform(options) as platform:
         command = [sys.executable, "-P", "-m", "dockyard", system.services[service].package, "revision", message]

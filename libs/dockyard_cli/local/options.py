@@ -31,6 +31,7 @@ class PlatformOptions:
         fast_restarts: For tests that crash services often: restart a process without backoff, and on Linux fork each
             service from an interpreter that has already imported the framework.
         provision_only: True to set up only servers and databases. The caller starts the services.
+        migrate: False to leave the schemas of the databases as they are.
         environ: Extra environment variables by service.
         environ_once: Like `environ`, but only for the first start, not for restarts.
         disabled_safeguards: Safeguards to disable, by service, for the control group of an experiment. A value is a
@@ -49,6 +50,7 @@ class PlatformOptions:
     liveness_timeout_seconds: float = LIVENESS_TIMEOUT_SECONDS
     fast_restarts: bool = False
     provision_only: bool = False
+    migrate: bool = True
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     environ_once: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     disabled_safeguards: Mapping[str, str] = field(default_factory=dict)

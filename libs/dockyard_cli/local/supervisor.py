@@ -233,7 +233,8 @@ class Supervisor:
             for name in names
         ]
         urls = await provision_databases(self._state.postgres_url, specs)
-        await migrate_all(self._system, urls, self._report, None if self._options.postgres_url else self._home.path)
+        if self._options.migrate:
+            await migrate_all(self._system, urls, self._report, None if self._options.postgres_url else self._home.path)
         self._update_state(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
