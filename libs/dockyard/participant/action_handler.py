@@ -63,12 +63,15 @@ class ActionHandler(TransactionalAction[RequestT, ResultT]):
         return handler
 
     def confirm(self, handler: ResultHandler[ResultT]) -> ResultHandler[ResultT]:
-        """Declare `async def handler(tx, result)`, which makes a hold final. It must not reject."""
+        """Declare `async def handler(tx, result)`, which makes a hold final.
+
+        It must not reject. If it does, the hold stays, and the transaction is parked until an operator retries it.
+        """
         self._handlers[Phase.CONFIRM] = handler
         return handler
 
     def cancel(self, handler: ResultHandler[ResultT]) -> ResultHandler[ResultT]:
-        """Declare `async def handler(tx, result)`, which releases a hold that was not confirmed. It must not reject."""
+        """Declare `async def handler(tx, result)`, which releases a hold. Like `confirm`, it must not reject."""
         self._handlers[Phase.CANCEL] = handler
         return handler
 

@@ -31,15 +31,19 @@ ADVANCE_WATERMARK = text(
     ON CONFLICT (after) DO UPDATE SET upto = greatest(barrier_purge_watermark.upto, excluded.upto)
     """
 )
-# Skips rows that are recent, that an unfinished external call needs, or that another database transaction has locked.
+# Deletes all of a transaction's rows or none: an action's row without that of its compensation would let a duplicate
+# compensate again. It skips a transaction if a row is recent or locked, or an unfinished external call needs it.
 DELETE_BARRIER_ROWS = text(
     """
-    DELETE FROM barrier
-     WHERE (transaction_id, step, operation) IN (
-           SELECT transaction_id, step, operation FROM barrier
-            WHERE transaction_id = ANY(:transaction_ids) AND created_at < now() - make_interval(secs => :seconds)
-              AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = barrier.transaction_id)
-              FOR UPDATE SKIP LOCKED)
+    WITH locked AS (
+        SELECT transaction_id FROM barrier
+         WHERE transaction_id = ANY(:transaction_ids) AND created_at < now() - make_interval(secs => :seconds)
+           AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = barrier.transaction_id)
+           FOR UPDATE SKIP LOCKED
+    )
+    DELETE FROM barrier WHERE transaction_id IN (
+        SELECT transaction_id FROM locked GROUP BY transaction_id
+        HAVING count(*) = (SELECT count(*) FROM barrier WHERE transaction_id = locked.transaction_id))
     """
 ).bindparams(*text_arrays("transaction_ids"))
 # Finds the prefix of the first time-sortable transaction id after `:after`. The range of clients' keys, which may hold

@@ -13,7 +13,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
-from dockyard.errors import RejectedError
+from dockyard.errors import InDoubtError, RejectedError
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
 from dockyard.participant.command_options import CommandOptions
@@ -187,6 +187,9 @@ class TransactionalAction(RegisteredAction[RequestT, ResultT]):
 
     def _to_outcome(self, item: ActionWork[ResultT], value: ResultT | Exception | None) -> Outcome:
         """Convert what `apply` returned. A successful confirm or compensation repeats the action's result."""
+        if isinstance(value, RejectedError) and item.phase in (Phase.CONFIRM, Phase.CANCEL):
+            # A stored rejection would be replayed to every retry, so the hold could never end.
+            return InDoubtError(f"the {item.phase} handler must not reject: {value.message}", code="internal")
         is_own_value = isinstance(value, Exception) or item.phase in (Phase.ACT, Phase.TRY)
         reported: Any = value if is_own_value else item.result
         return to_outcome(reported, self.action.result_codec)

@@ -163,6 +163,7 @@ class Service(Generic[S]):
         self._servicers: list[_Servicer] = []
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
         self._action_names: set[str] = set()
+        self._handler_names: set[str] = set()
         self._context: ServiceContext | None = None
         self._rule_runner: RuleRunner | None = None
         self._messaging = ServiceMessaging(name)
@@ -284,8 +285,7 @@ class Service(Generic[S]):
         action = registered.action
         if action.participant != self.name:
             raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")
-        if action.name in self._action_names:
-            raise ValueError(f"{self.name} already implements the action {action.name}")
+        self._reserve_name(action.name)
         if not self._action_names:
             self.add_servicer(
                 PARTICIPANT_SERVICE, lambda: create_servicer(self.context), add_ParticipantServiceServicer_to_server
@@ -321,15 +321,23 @@ class Service(Generic[S]):
 
         Raises:
             TypeError: If the handler has no supported return annotation.
+            ValueError: If another command or an action has the same name.
         """
         settings = CommandSettings(name, ordering_key, linger, on_dropped, reject_concurrent)
 
         def register(handler: RequestHandler[RequestT, ResultT]) -> CommandHandler[RequestT, ResultT]:
             command = CommandHandler(lambda: self.context, handler, settings)
+            self._reserve_name(command.name)
             self.resource(command.start)
             return command
 
         return register
+
+    def _reserve_name(self, name: str) -> None:
+        """Check that the name of an action or command is unique, because it scopes their idempotency records."""
+        if name in self._handler_names:
+            raise ValueError(f"{self.name} already has an action or command named {name}")
+        self._handler_names.add(name)
 
     def coordinator(self, *sagas: Saga[Any], transactions: TransactionSource | None = None) -> Coordinator:
         """Run sagas on this service, and return the object that starts, aborts and awaits them.

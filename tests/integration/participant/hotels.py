@@ -19,6 +19,7 @@ class Hotel(Base):
 
     name: Mapped[str] = mapped_column(primary_key=True)
     free: Mapped[int]
+    closed: Mapped[bool] = mapped_column(server_default="false")
 
 
 class Entry(Base):
@@ -59,6 +60,8 @@ async def _take(tx: Transaction, phase: str, name: str, count: int) -> Hotel:
     hotel = await tx.session.get(Hotel, name, with_for_update=True)
     if hotel is None:
         raise NotFoundError(f"there is no hotel {name}")
+    if hotel.closed:
+        raise RejectedError("the hotel is closed", code="closed")
     hotel.free -= count
     tx.session.add(Entry(transaction_id=tx.id, phase=phase, hotel=name, rooms=count))
     return hotel

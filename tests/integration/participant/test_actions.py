@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from dockyard import Action, ExecutionMode, InvalidRequestError, RejectedError, Service, Transaction
-from dockyard.errors import IdempotencyKeyReusedError, StartupError
+from dockyard.errors import IdempotencyKeyReusedError, InDoubtError, StartupError
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
@@ -87,6 +87,22 @@ async def test_each_completion_calls_the_right_handler_once(
     assert await free(hotels) == [10 if UNDO in operations else 8, 10]
     assert await hotels.rows("SELECT step FROM holds") == []
     assert await hotels.rows("SELECT gid FROM pg_prepared_xacts WHERE database = current_database()") == []
+
+
+@pytest.mark.parametrize(("operation", "phase"), [(CONFIRM, "confirm"), (UNDO, "cancel")])
+async def test_hold_can_still_end_after_its_handler_has_rejected(
+    hotels: RunningService, operation: Operation, phase: str
+) -> None:
+    await hotels.execute(RESERVE, "t1", Rooms(), mode=HOLD)
+    await hotels.rows("UPDATE hotels SET closed = true")
+    with pytest.raises(InDoubtError, match="must not reject: the hotel is closed"):
+        await hotels.execute(RESERVE, "t1", None, operation, mode=HOLD)
+
+    await hotels.rows("UPDATE hotels SET closed = false")
+    await hotels.execute(RESERVE, "t1", None, operation, mode=HOLD)
+
+    assert await phases(hotels) == ["try", phase]
+    assert await hotels.rows("SELECT FROM holds") == []
 
 
 async def test_confirm_without_an_action_is_rejected(hotels: RunningService) -> None:
@@ -249,9 +265,11 @@ async def test_wrong_declarations_fail_before_the_service_starts(hotels_url: str
 
     service = Service("hotels")
     service.action(BLOCK)(handler).try_(handler)
+    service.command(name="reserve")(handler)
 
-    with pytest.raises(ValueError, match="already implements"):
-        service.action(BLOCK)(handler)
+    for declare in (service.action(BLOCK), service.command(name="block"), service.command(name="reserve")):
+        with pytest.raises(ValueError, match="already has an action or command"):
+            declare(handler)
     with pytest.raises(ValueError, match="an action of hotels, not of flights"):
         Service("flights").action(BLOCK)(handler)
     with pytest.raises(StartupError, match=r"add @handler\.confirm and @handler\.cancel"):

@@ -184,11 +184,14 @@ async def test_unfinished_transactions_do_not_block_the_purge(hotels: RunningSer
     assert await stored_ids(hotels) == set(unfinished)
 
 
-async def test_concurrent_purges_skip_locked_rows(hotels: RunningService, backlog: list[str]) -> None:
-    async with hotels.locking(f"SELECT FROM barrier WHERE transaction_id = '{backlog[0]}' FOR UPDATE"):
+async def test_transaction_with_a_locked_row_is_skipped_as_a_whole(hotels: RunningService, backlog: list[str]) -> None:
+    lock_action = f"SELECT FROM barrier WHERE transaction_id = '{backlog[0]}' AND operation = 'do' FOR UPDATE"
+    async with hotels.locking(lock_action):
         await asyncio.gather(purge(hotels), purge(hotels))
+        await purge(hotels)  # The concurrent purges may each have locked a part of one transaction.
 
-    assert await stored_ids(hotels) == {backlog[0]}
+    remaining = await hotels.rows("SELECT transaction_id, operation FROM barrier ORDER BY operation")
+    assert [tuple(row) for row in remaining] == [(backlog[0], "do"), (backlog[0], "undo")]
 
 
 async def test_old_keys_are_purged_unless_they_are_the_transaction_id_of_an_action(hotels: RunningService) -> None:
