@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 import asyncpg
 import grpc
@@ -18,6 +18,7 @@ from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.runtime.clock import Clock
+from tests.tokens import AUTH_SETTINGS, bearer
 from tests.waiting import until
 
 COUNT_LOCK_WAITERS = """
@@ -28,7 +29,7 @@ COUNT_LOCK_WAITERS = """
 
 @dataclass(frozen=True)
 class RunningService:
-    """A service that runs in this process. The HTTP clients call its apps directly."""
+    """A service that runs in this process. The HTTP clients call its apps directly, as ada with all scopes."""
 
     service: Service[Any]
     context: ServiceContext
@@ -75,9 +76,16 @@ class RunningService:
         await until(is_waiting)
 
     @asynccontextmanager
-    async def grpc(self, *, admin: bool = False) -> AsyncIterator[grpc.aio.Channel]:
-        """Serve the service's gRPC API on a free port, and yield a channel to it."""
-        server, set_serving = self.service._create_grpc_server(admin=admin)
+    async def grpc(
+        self, listener: Literal["public", "admin", "internal"] = "public"
+    ) -> AsyncIterator[grpc.aio.Channel]:
+        """Serve one of the service's gRPC APIs on a free port, and yield a channel that sends no credentials."""
+        apis = self.context.get(self.service._create_grpc_apis)
+        server, set_serving = (
+            apis.create_internal_server()
+            if listener == "internal"
+            else apis.create_client_server(admin=listener == "admin")
+        )
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         await set_serving(True)
@@ -99,11 +107,16 @@ async def run_service(
     **settings: Any,
 ) -> AsyncIterator[RunningService]:
     """Run a service on the migrated database at `url`, such as `await make_database("x", service.migrations)`."""
-    values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **settings)
+    values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **AUTH_SETTINGS | settings)
+    headers = bearer("ada", "staff", "operator")
     async with (
         service.running(values, clock=clock, safeguards=safeguards, background_tasks=background_tasks) as context,
-        httpx.AsyncClient(transport=httpx.ASGITransport(service.app), base_url="http://service") as http,
-        httpx.AsyncClient(transport=httpx.ASGITransport(service.admin_app), base_url="http://admin") as admin_http,
+        httpx.AsyncClient(
+            transport=httpx.ASGITransport(service.app), base_url="http://service", headers=headers
+        ) as http,
+        httpx.AsyncClient(
+            transport=httpx.ASGITransport(service.admin_app), base_url="http://admin", headers=headers
+        ) as admin_http,
     ):
         yield RunningService(service, context, url, http, admin_http)
 

@@ -2,6 +2,8 @@
 
     DockyardError
     ├── InvalidRequestError              The request is malformed. Correct it.
+    ├── UnauthenticatedError             The credentials are missing or invalid. Get a new token.
+    ├── PermissionDeniedError            The caller may not do this. Do not retry.
     ├── NotFoundError                    The resource does not exist. Do not retry.
     ├── ConflictError                    The current state forbids the request. Read the state again.
     │   └── RequestInProgressError       The same request is still being processed. Retry later.
@@ -33,11 +35,13 @@ __all__ = [
     "LockTimeoutError",
     "NotFoundError",
     "OverloadedError",
+    "PermissionDeniedError",
     "RateLimitedError",
     "RejectedError",
     "RequestInProgressError",
     "StartupError",
     "TransactionExpiredError",
+    "UnauthenticatedError",
     "UnavailableError",
 ]
 
@@ -86,6 +90,18 @@ class InvalidRequestError(DockyardError):
     def __init__(self, message: str, *, fields: Mapping[str, str] = _NO_DETAILS, **kwargs: Any) -> None:
         super().__init__(message, **kwargs)
         self.fields = fields
+
+
+class UnauthenticatedError(DockyardError):
+    """An error for a request whose credentials are missing or invalid. The client should get a new token."""
+
+    default_code = "unauthenticated"
+
+
+class PermissionDeniedError(DockyardError):
+    """An error for an authenticated caller that may not perform the operation. The caller should not retry."""
+
+    default_code = "permission-denied"
 
 
 class NotFoundError(DockyardError):

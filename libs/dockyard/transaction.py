@@ -39,7 +39,7 @@ class Transaction:
 
     Attributes:
         id: In an action or saga step, the id of the distributed transaction. In a subscription, the event's key. In a
-            command, its idempotency key. Otherwise empty.
+            command, a hash of its caller and idempotency key. Otherwise empty.
         step: The name of the saga step or command. It tells two calls of one action in one transaction apart.
         mode: Whether an action takes effect at once, as a hold (TCC), or in a prepared transaction.
         unit: The underlying unit of work, for the framework's own use.

@@ -29,8 +29,8 @@ __all__ = [
     "IDEMPOTENCY_KEY",
     "JUSTIFICATION",
     "KEYWORD",
-    "OPERATOR",
     "PAGE_TOKEN",
+    "SUBJECT",
     "TRANSACTION_ID",
     "StringConstraint",
     "constrain_fields",
@@ -131,8 +131,8 @@ KEYWORD = identifier(100)
 """A name that the code defines, such as that of a step or a state."""
 PAGE_TOKEN = StringConstraint(200, r"^[A-Za-z0-9_-]+$", "letters, digits, _ and -")
 """A token from `dockyard.http.encode_page_token`."""
-OPERATOR = free_text(100)
-"""The name of the person who performs an admin action."""
+SUBJECT = free_text(255)
+"""The id of a user, from an access token."""
 JUSTIFICATION = free_text(1000)
 """The reason or the evidence for an admin action."""
 MESSAGE_ID = StringConstraint(18, r"^[0-9]+$", "digits")
@@ -176,7 +176,6 @@ constrain_fields(
     step=KEYWORD,
     state=KEYWORD,
     page_token=PAGE_TOKEN,
-    operator=OPERATOR,
     justification=JUSTIFICATION,
     evidence=JUSTIFICATION,
     message_id=MESSAGE_ID,

@@ -8,7 +8,6 @@ from dockyard.validation import (
     IDEMPOTENCY_KEY,
     JUSTIFICATION,
     KEYWORD,
-    OPERATOR,
     PAGE_TOKEN,
     TRANSACTION_ID,
     StringConstraint,
@@ -42,7 +41,6 @@ constrain_fields(
     idempotency_key=IDEMPOTENCY_KEY,
     transaction_id=TRANSACTION_ID,
     page_token=PAGE_TOKEN,
-    operator=OPERATOR,
     justification=JUSTIFICATION,
     evidence=JUSTIFICATION,
 )

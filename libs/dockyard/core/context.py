@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from dockyard.auth.grpc_guards import peer_metadata
 from dockyard.cluster.lease_store_factory import open_lease_store
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.core.unit_of_work import UnitOfWork
@@ -98,7 +99,8 @@ class ServiceContext:
         if peer not in self._grpc_clients:
             channel = create_channel(self.peer_address(peer), get_certificate_store(self.settings.tls_directory))
             self.exit_stack.push_async_callback(channel.close)
-            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, self.safeguards.call_policy(peer, self.clock))
+            policy = self.safeguards.call_policy(peer, self.clock)
+            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, policy, peer_metadata(self.settings, peer))
         return self._grpc_clients[peer]
 
     @asynccontextmanager

@@ -7,6 +7,9 @@ import grpc
 from fastapi import APIRouter, Depends, Path
 from pydantic import Field
 
+from dockyard.auth.grpc_rules import allow_users
+from dockyard.auth.identity import OPERATOR, OPERATOR_READ
+from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
@@ -14,6 +17,7 @@ from dockyard.eventsourcing.rebuild import SELECT_PROGRESS, RebuildProgress
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
+from dockyard.runtime.request_context import callers_key
 from dockyard.v1 import projections_pb2, projections_pb2_grpc
 from dockyard.validation import IDEMPOTENCY_KEY
 
@@ -66,12 +70,12 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
         """Create the admin routes under `/v1/projections`."""
         routes = APIRouter(prefix="/v1/projections", tags=["projections"], route_class=StrictJsonRoute)
 
-        @routes.get("")
+        @routes.get("", dependencies=READING_OPERATORS)
         async def list_projections() -> ProjectionListOut:
             """List the service's read models and how far each has caught up with the event store."""
             return ProjectionListOut(projections=await self._list())
 
-        @routes.post("/{name}/rebuild")
+        @routes.post("/{name}/rebuild", dependencies=OPERATORS)
         async def rebuild_projection(
             name: Annotated[
                 str,
@@ -93,6 +97,7 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
 
         return routes
 
+    @allow_users(OPERATOR_READ)
     async def ListProjections(  # noqa: N802  (named in the .proto file)
         self, request: projections_pb2.ListProjectionsRequest, context: Context
     ) -> projections_pb2.ListProjectionsResponse:
@@ -100,6 +105,7 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
         projections = [projections_pb2.Projection(**item.model_dump()) for item in await self._list()]
         return projections_pb2.ListProjectionsResponse(projections=projections)
 
+    @allow_users(OPERATOR)
     async def RebuildProjection(  # noqa: N802  (named in the .proto file)
         self, request: projections_pb2.RebuildProjectionRequest, context: Context
     ) -> projections_pb2.RebuildProjectionResponse:
@@ -120,4 +126,4 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
     async def _rebuild(self, name: str, key: str) -> RebuildProgress:
         if name not in self._projections:
             raise NotFoundError(f"projection {name[:64]} not found; the service has {', '.join(self._projections)}")
-        return await self._projections[name].rebuild(key)
+        return await self._projections[name].rebuild(callers_key(key))

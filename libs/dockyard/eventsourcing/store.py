@@ -38,6 +38,8 @@ EVENTS_DDL = (
         PRIMARY KEY (stream_id, stream_type, version)
     )
     """,
+    # Events are immutable, even for the service's own role, which owns the table.
+    "REVOKE UPDATE, DELETE, TRUNCATE ON events FROM CURRENT_USER",
     """
     CREATE TABLE snapshots (
         stream_id text COLLATE "C" NOT NULL,

@@ -1,6 +1,6 @@
 """gRPC client helpers: a reconnecting channel, and unary calls with a deadline, tracing and typed errors."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
 from typing import Any, TypeVar, cast
 
@@ -54,8 +54,12 @@ def create_channel(address: str, certificates: CertificateStore | None = None) -
     return cast("grpc.aio.Channel", reloading)
 
 
-async def call_unary(method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
+async def call_unary(
+    method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float, metadata: Sequence[tuple[str, str]] = ()
+) -> R:
     """Make one unary gRPC call with a timeout, propagating the trace and the request context.
+
+    `metadata` is sent as well, for example `[("authorization", "Bearer TOKEN")]`.
 
     Raises:
         UnavailableError: If the call was not sent.
@@ -67,7 +71,7 @@ async def call_unary(method: Callable[..., Awaitable[R]], request: Any, timeout_
         headers = dict(current_request().headers)
         propagate.inject(headers)
         try:
-            return await method(request, timeout=timeout_seconds, metadata=tuple(headers.items()))
+            return await method(request, timeout=timeout_seconds, metadata=(*headers.items(), *metadata))
         except grpc.aio.AioRpcError as error:
             raise from_rpc_error(error) from error
 

@@ -18,8 +18,10 @@ from dockyard.errors import (
     LockTimeoutError,
     NotFoundError,
     OverloadedError,
+    PermissionDeniedError,
     RejectedError,
     RequestInProgressError,
+    UnauthenticatedError,
     UnavailableError,
     ceil_ms,
     get_retry_after,
@@ -37,6 +39,8 @@ STATUS_DETAILS_KEY = "grpc-status-details-bin"
 
 STATUS_CODES: Mapping[type[DockyardError], int] = {
     InvalidRequestError: code_pb2.INVALID_ARGUMENT,
+    UnauthenticatedError: code_pb2.UNAUTHENTICATED,
+    PermissionDeniedError: code_pb2.PERMISSION_DENIED,
     NotFoundError: code_pb2.NOT_FOUND,
     ConflictError: code_pb2.FAILED_PRECONDITION,
     RequestInProgressError: code_pb2.ABORTED,
@@ -52,6 +56,8 @@ STATUS_CODES: Mapping[type[DockyardError], int] = {
 # Sent in `ErrorInfo.metadata["kind"]`. These names are part of the API: they must not follow a class rename.
 WIRE_NAMES: Mapping[type[DockyardError], str] = {
     InvalidRequestError: "invalid-request",
+    UnauthenticatedError: "unauthenticated",
+    PermissionDeniedError: "permission-denied",
     NotFoundError: "not-found",
     ConflictError: "conflict",
     RequestInProgressError: "request-in-progress",
@@ -75,8 +81,8 @@ _BARE_STATUS_ERRORS: Mapping[grpc.StatusCode, type[DockyardError]] = {
     grpc.StatusCode.INVALID_ARGUMENT: InvalidRequestError,
     grpc.StatusCode.NOT_FOUND: NotFoundError,
     grpc.StatusCode.UNIMPLEMENTED: InvalidRequestError,
-    grpc.StatusCode.PERMISSION_DENIED: RejectedError,
-    grpc.StatusCode.UNAUTHENTICATED: RejectedError,
+    grpc.StatusCode.PERMISSION_DENIED: PermissionDeniedError,
+    grpc.StatusCode.UNAUTHENTICATED: UnauthenticatedError,
 }
 
 # gRPC's messages for a call that was never sent. Socket errors ("connection refused", "no route to host") are not

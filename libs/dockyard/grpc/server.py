@@ -12,17 +12,26 @@ from google.protobuf.message import DecodeError
 from google.rpc import code_pb2
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_status import rpc_status
+from msgspec.structs import replace
 from opentelemetry import propagate, trace
 from opentelemetry.trace import SpanKind
 
 from dockyard.errors import DockyardError, InvalidRequestError, ceil_ms, get_retry_after
 from dockyard.grpc.errors import to_rich_status, to_status_code
-from dockyard.grpc.reflection import enable_reflection
+from dockyard.grpc.reflection import V1, V1ALPHA, enable_reflection
 from dockyard.grpc.stream_limits import GrpcStreamLimiter
 from dockyard.grpc.validation import validate_message
+from dockyard.runtime.caller import Caller
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
-from dockyard.runtime.request_context import Priority, RequestContext, parse_request_context, use_request_context
+from dockyard.runtime.request_context import (
+    Priority,
+    RequestContext,
+    current_request,
+    parse_request_context,
+    set_request_context,
+    use_request_context,
+)
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import (
@@ -59,6 +68,8 @@ CONCURRENT_STREAMS_MAX = 256
 RETRY_PUSHBACK_KEY = "grpc-retry-pushback-ms"
 # The status codes that mark a server span as failed, according to OpenTelemetry's conventions for gRPC.
 SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
+# Probes and tools call these without credentials.
+OPEN_SERVICES = frozenset({health.SERVICE_NAME, V1, V1ALPHA})
 
 log = get_logger(__name__)
 _monotonic = SystemClock().monotonic
@@ -66,16 +77,20 @@ _monotonic = SystemClock().monotonic
 
 Context = grpc.aio.ServicerContext[Any, Any]
 UnaryHandler = Callable[[Any, Context], Awaitable[Any]]
+# Takes a method's full name and a call's context. Returns the caller, or None if the method needs none, or raises.
+Authoriser = Callable[[str, Context], Awaitable[Caller | None]]
+AccessCheck = Callable[[str, Context], Awaitable[None]]
 ServicerRegistrar = Callable[[grpc.aio.Server], None]
 ServerWithHealth = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 
 
-class _ValidateAndTraceInterceptor(grpc.aio.ServerInterceptor):
-    """A gRPC interceptor that adds validation, tracing, metrics and rich errors to unary calls, and limits streams."""
+class _Interceptor(grpc.aio.ServerInterceptor):
+    """A gRPC interceptor that authorises calls, validates and traces unary ones, and limits streams."""
 
-    def __init__(self, priority: Priority) -> None:
+    def __init__(self, authorise: Authoriser, priority: Priority) -> None:
+        self._authorise = authorise
         self._priority = priority
-        self.streams = GrpcStreamLimiter(_abort)
+        self.streams = GrpcStreamLimiter(self._check_access, _abort)
         # Wrapped handlers by method name. They are cached because gRPC looks up the handler for every call.
         self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
 
@@ -91,12 +106,17 @@ class _ValidateAndTraceInterceptor(grpc.aio.ServerInterceptor):
             wrapped = self.streams.wrap_handler(method, handler, deserializer)
         else:
             wrapped = grpc.unary_unary_rpc_method_handler(
-                _wrap_unary(method, handler.unary_unary, self._priority),
+                _wrap_unary(method, handler.unary_unary, self._check_access, self._priority),
                 request_deserializer=deserializer,
                 response_serializer=handler.response_serializer,
             )
         self._handlers[details.method] = wrapped
         return wrapped
+
+    async def _check_access(self, method: str, context: Context) -> None:
+        """Authorise a call, and record its caller in the request context."""
+        if method.partition("/")[0] not in OPEN_SERVICES:
+            set_request_context(replace(current_request(), caller=await self._authorise(method, context)))
 
 
 def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
@@ -114,7 +134,7 @@ def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes]
     return deserialize
 
 
-def _wrap_unary(method: str, handler: UnaryHandler, priority: Priority) -> UnaryHandler:
+def _wrap_unary(method: str, handler: UnaryHandler, check_access: AccessCheck, priority: Priority) -> UnaryHandler:
     duration = metrics.GRPC_DURATION_SECONDS.labels(method)
     # The commands of a batch are validated and rejected individually, by the batch handler.
     is_batch = method.endswith("/ExecuteBatch")
@@ -126,6 +146,7 @@ def _wrap_unary(method: str, handler: UnaryHandler, priority: Priority) -> Unary
         request_context = _build_request_context(metadata, context, priority)
         with duration.time(), trace_scope, use_request_context(request_context):
             try:
+                await check_access(method, context)
                 if not is_batch:
                     request_context.raise_if_expired()
                 if isinstance(request, InvalidRequestError):
@@ -210,6 +231,7 @@ def _with_pushback(status: Any, seconds: float | None) -> grpc.Status:
 def create_server(
     service_names: Sequence[str],
     add_servicers: ServicerRegistrar,
+    authorise: Authoriser,
     connection_options: GrpcServerConnectionOptions = GrpcServerConnectionOptions(),  # noqa: B008  (immutable)
     priority: Priority = Priority.NORMAL,
     request_bytes_max: int = REQUEST_BYTES_MAX,
@@ -219,6 +241,7 @@ def create_server(
     Args:
         service_names: The full names of the services, for health checks, reflection and metrics.
         add_servicers: Registers the servicers on the server.
+        authorise: Runs before every call, except health checks and reflection.
         connection_options: Port sharing and the maximum connection age.
         priority: The priority of calls that do not specify one.
         request_bytes_max: The size limit for a request message.
@@ -226,7 +249,7 @@ def create_server(
     Returns:
         The server, and an async function that sets its health status to serving (True) or not serving (False).
     """
-    interceptor = _ValidateAndTraceInterceptor(priority)
+    interceptor = _Interceptor(authorise, priority)
     server = grpc.aio.server(
         interceptors=[interceptor],
         options=[

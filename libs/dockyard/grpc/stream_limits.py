@@ -70,10 +70,16 @@ class GrpcStreamLimiter:
     """A tracker of a gRPC server's open streams that rejects more than `STREAMS_MAX` per connection.
 
     Args:
+        check_access: Raises if a call is not allowed. It receives the method name and the call's context.
         abort: Aborts a call with an error. It receives the method name, the call's context and the error.
     """
 
-    def __init__(self, abort: Callable[[str, Context, Exception], Awaitable[Any]]) -> None:
+    def __init__(
+        self,
+        check_access: Callable[[str, Context], Awaitable[None]],
+        abort: Callable[[str, Context, Exception], Awaitable[Any]],
+    ) -> None:
+        self._check_access = check_access
         self._abort = abort
         self._open_counts: Counter[str] = Counter()
         self._request_iterators: set[ClosableGrpcRequestIterator] = set()
@@ -125,6 +131,7 @@ class GrpcStreamLimiter:
         async def handle(request: Any, context: grpc.aio.ServicerContext[Any, Any]) -> Any:
             error: DockyardError | None = None
             try:
+                await self._check_access(method, context)
                 responses = method_handler(request, context)
                 if not inspect.isasyncgen(responses):
                     return await responses

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Annotated, Any
 
 import msgspec
-from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response
+from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response, Security
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
 from pydantic import BaseModel
@@ -18,10 +18,11 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
 
 from dockyard import validation
+from dockyard.auth.routes import anonymous
 from dockyard.errors import DockyardError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router
 from dockyard.http.limits import MAX_BODY_BYTES
-from dockyard.http.normalisation import RequestNormalisationMiddleware, route_path
+from dockyard.http.normalisation import PROBE_PATHS, RequestNormalisationMiddleware, route_path
 from dockyard.http.openapi import complete_openapi
 from dockyard.http.problem_details import (
     HTTP_METHODS,
@@ -58,7 +59,6 @@ METRIC_CACHE_SIZE = 1_000
 log = get_logger(__name__)
 
 _KNOWN_METHODS = frozenset(HTTP_METHODS)
-_PROBE_PATHS = frozenset({"/healthz", "/readyz", "/metrics"})
 _SAFE_METHODS = frozenset({"GET", "HEAD"})
 _PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.IGNORECASE)
 _monotonic = SystemClock().monotonic
@@ -139,7 +139,7 @@ class _FastApiWithErrorDocs(FastAPI):
 
 
 def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
-    routes = APIRouter(tags=["monitoring"])
+    routes = APIRouter(tags=["monitoring"], dependencies=[Security(anonymous)])
 
     @routes.get("/healthz", summary="Check liveness")
     async def live() -> dict[str, str]:
@@ -163,7 +163,7 @@ def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
 
 
 def _metrics_router() -> APIRouter:
-    routes = APIRouter(tags=["monitoring"])
+    routes = APIRouter(tags=["monitoring"], dependencies=[Security(anonymous)])
     text = {"content": {"text/plain": {"schema": {"type": "string"}}}}
 
     @routes.get("/metrics", response_class=Response, responses={200: text})
@@ -257,7 +257,7 @@ def init_request_metrics(app: FastAPI) -> None:
     """Initialise each API route's metrics at zero, so that Prometheus sees the first request as an increase."""
     for route in iter_route_contexts(app.routes):
         path = route.path or ""
-        if getattr(route, "include_in_schema", False) and path not in _PROBE_PATHS:
+        if getattr(route, "include_in_schema", False) and path not in PROBE_PATHS:
             for method in route.methods or ():
                 metrics.HTTP_DURATION_SECONDS.labels(method, path)
                 for status in (route.status_code or 200, 500, 503):
@@ -266,7 +266,7 @@ def init_request_metrics(app: FastAPI) -> None:
 
 def _is_probe(scope: Scope) -> bool:
     """Return whether the request is a health check or a metrics scrape. These are not traced."""
-    return route_path(scope) in _PROBE_PATHS
+    return route_path(scope) in PROBE_PATHS
 
 
 def _route_label(scope: Scope) -> str:

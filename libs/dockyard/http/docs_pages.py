@@ -11,9 +11,10 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Depends, Header, Request, Response
+from fastapi import APIRouter, Depends, Header, Request, Response, Security
 from fastapi.responses import FileResponse, JSONResponse
 
+from dockyard.auth.routes import anonymous
 from dockyard.errors import NotFoundError
 from dockyard.http.problem_details import TITLES
 from dockyard.http.problem_types import PROBLEM_TYPES, UNDOCUMENTED_PROBLEM, ErrorHandlingAdvice, ProblemType
@@ -64,7 +65,7 @@ def docs_router(service: str, description: str, links: IndexPageLinks) -> APIRou
 
     The routes are left out of the OpenAPI document. The index and the error code pages also have a JSON form.
     """
-    routes = APIRouter(include_in_schema=False)
+    routes = APIRouter(include_in_schema=False, dependencies=[Security(anonymous)])
     about = {"service": service, "description": description, "version": version("dockyard")}
 
     @routes.get("/")

@@ -4,6 +4,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from dockyard.http.problem_details import problem_response
 
+PROBE_PATHS = frozenset({"/healthz", "/readyz", "/metrics"})
 # FastAPI's `Header()` reads only the first line of a repeated header. Two different idempotency keys, once combined,
 # are not a valid key.
 _COMBINED_HEADERS = (b"prefer", b"idempotency-key")

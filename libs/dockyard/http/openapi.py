@@ -52,6 +52,11 @@ class OpenApiOperation:
         return self.has_body or bool(self.document.get("parameters"))
 
     @property
+    def is_protected(self) -> bool:
+        """True if the OpenAPI operation needs credentials."""
+        return bool(self.document.get("security"))
+
+    @property
     def is_write(self) -> bool:
         """True if the OpenAPI operation may change state, which is assumed for any HTTP method but GET."""
         return self.method != "get"
@@ -70,6 +75,8 @@ class OpenApiOperation:
 # 405 is not listed, because it applies only to methods that are not in the document.
 _ERROR_CONDITIONS: Mapping[int, Callable[[OpenApiOperation], bool]] = {
     400: lambda operation: operation.has_input,
+    401: lambda operation: operation.is_protected,
+    403: lambda operation: operation.is_protected,
     404: lambda operation: operation.has_path_parameter,
     409: lambda operation: operation.is_write,
     413: lambda operation: operation.has_body,
@@ -130,6 +137,7 @@ def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
             declared = {status: response for status, response in spec["responses"].items() if status != "422"}
             spec["responses"] = dict(sorted({**declared, **errors}.items()))
             _copy_examples(spec.get("parameters", ()))
+            _describe_scopes(spec)
     schema = Problem.model_json_schema(ref_template=_SCHEMAS + "{model}")
     definitions = schema.pop("$defs")
     schemas = document.setdefault("components", {}).setdefault("schemas", {})
@@ -138,6 +146,14 @@ def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
     schemas.update({**definitions, Problem.__name__: schema})
     _add_int64_formats(document)
     return document
+
+
+def _describe_scopes(spec: dict[str, Any]) -> None:
+    """Add an operation's scopes to its description, because Swagger UI shows them only for OAuth 2 flows."""
+    scopes = [scope for requirement in spec.get("security", ()) for names in requirement.values() for scope in names]
+    if scopes:
+        note = f"Requires the scope {' and '.join(f'`{scope}`' for scope in scopes)}."
+        spec["description"] = f"{spec.get('description', '')}\n\n{note}".lstrip()
 
 
 def _copy_examples(parameters: Iterable[dict[str, Any]]) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from dockyard.errors import InvalidRequestError
+from dockyard.runtime.request_context import current_request
 from dockyard.validation import PAGE_TOKEN, TRANSACTION_ID
 
 PAGE_TOKEN_LENGTH_MAX = PAGE_TOKEN.max_length
@@ -31,13 +32,16 @@ def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = P
 def encode_page_token(key: str, *scope: str) -> str:
     """Encode a page's last key as an opaque token for the next page. An empty key (no next page) gives "".
 
-    `scope` names the list and its filters. The token is valid only with the same scope. It is not signed.
+    `scope` names the list and its filters. The token is valid only with the same scope and for the same caller. It is
+    not signed, so it must not grant access: filter every page by the caller.
     """
     return base64.urlsafe_b64encode((_scope_checksum(scope) + key).encode()).rstrip(b"=").decode() if key else ""
 
 
 def _scope_checksum(scope: tuple[str, ...]) -> str:
-    return f"{zlib.crc32(chr(0).join(scope).encode()):08x}"
+    caller = current_request().caller
+    parts = (caller.id if caller else "", *scope)
+    return f"{zlib.crc32(chr(0).join(parts).encode()):08x}"
 
 
 def decode_page_token(token: str, *scope: str, is_key: Callable[[str], bool] = TRANSACTION_ID.is_valid) -> str:

@@ -22,9 +22,11 @@ from dockyard.errors import (
     LockTimeoutError,
     NotFoundError,
     OverloadedError,
+    PermissionDeniedError,
     RateLimitedError,
     RejectedError,
     RequestInProgressError,
+    UnauthenticatedError,
     UnavailableError,
     get_retry_after,
 )
@@ -39,6 +41,8 @@ FIELD_PROBLEMS_MAX = 20
 
 HTTP_STATUSES: Mapping[type[DockyardError], int] = {
     InvalidRequestError: 400,
+    UnauthenticatedError: 401,
+    PermissionDeniedError: 403,
     NotFoundError: 404,
     ConflictError: 409,
     RequestInProgressError: 409,
@@ -73,6 +77,8 @@ TITLES: Mapping[int, str] = {
 BODY_TOO_LARGE = "body-too-large"
 _FRAMEWORK_CODES: Mapping[int, str] = {
     400: "malformed-body",
+    401: "unauthenticated",
+    403: "permission-denied",
     408: "request-timeout",
     413: BODY_TOO_LARGE,
     415: "media-type-not-supported",
@@ -153,9 +159,20 @@ def to_problem_response(error: DockyardError, scope: Scope) -> Response:
     headers = {"Retry-After": str(math.ceil(retry_seconds))} if retry_seconds else {}
     if isinstance(error, RateLimitedError):
         headers.update(error.details)
+    if challenge := _bearer_challenge(error):
+        headers["WWW-Authenticate"] = challenge
     return problem_response(
         to_http_status(error), error.code, error.message, scope, details=error.details, headers=headers
     )
+
+
+def _bearer_challenge(error: DockyardError) -> str:
+    """Return the `WWW-Authenticate` header of an error (RFC 6750 section 3), or an empty string if it needs none."""
+    if isinstance(error, UnauthenticatedError):
+        return 'Bearer error="invalid_token"' if error.code == "invalid-token" else "Bearer"
+    if isinstance(error, PermissionDeniedError) and "scope" in error.details:
+        return f'Bearer error="insufficient_scope", scope="{error.details["scope"]}"'
+    return ""
 
 
 async def on_validation_error(request: Request, error: Exception) -> Response:

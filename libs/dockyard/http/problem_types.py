@@ -17,8 +17,10 @@ from dockyard.errors import (
     LockTimeoutError,
     NotFoundError,
     OverloadedError,
+    PermissionDeniedError,
     RejectedError,
     RequestInProgressError,
+    UnauthenticatedError,
     UnavailableError,
 )
 
@@ -54,6 +56,8 @@ class ProblemType:
 
 
 FIX_REQUEST = ErrorHandlingAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
+GET_TOKEN = ErrorHandlingAdvice(401, "Get a new access token, and send it as `Authorization: Bearer TOKEN`.")
+ASK_FOR_ACCESS = ErrorHandlingAdvice(403, "The caller may not do this. Retrying with the same token will fail.")
 CHECK_URL = ErrorHandlingAdvice(404, "Check the URL and the id. Retrying will not help.")
 USE_OTHER_METHOD = ErrorHandlingAdvice(405, "Use one of the methods in the Allow header.")
 SEND_FASTER = ErrorHandlingAdvice(
@@ -89,6 +93,8 @@ CHECK_OUTCOME = ErrorHandlingAdvice(
 # An error's nearest base class in this table applies, as for its HTTP status.
 ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
     InvalidRequestError: FIX_REQUEST,
+    UnauthenticatedError: GET_TOKEN,
+    PermissionDeniedError: ASK_FOR_ACCESS,
     NotFoundError: CHECK_URL,
     ConflictError: RELOAD_STATE,
     RequestInProgressError: RETRY_SAME_KEY,
@@ -121,6 +127,19 @@ _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
     "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_REQUEST),
     "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
     "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", FIX_REQUEST),
+}
+
+_ACCESS_PROBLEMS: Mapping[str, ProblemType] = {
+    "unauthenticated": ProblemType("The request has no valid credentials.", GET_TOKEN),
+    "invalid-token": ProblemType("The token is malformed, expired, or not from this system's issuer.", GET_TOKEN),
+    "insufficient-scope": ProblemType("The token lacks the scope that `details.scope` names.", ASK_FOR_ACCESS),
+    "permission-denied": ProblemType("The caller may not perform this operation.", ASK_FOR_ACCESS),
+    "coordinated-transaction": ProblemType(
+        "The transaction belongs to a coordinator, which alone may perform or reverse its steps.", ASK_FOR_ACCESS
+    ),
+    "host-not-allowed": ProblemType("The Host header is not one of the service's ALLOWED_HOSTS.", FIX_REQUEST),
+    "issuer-unavailable": ProblemType("The token has an unknown key, and its issuer cannot be reached.", RETRY),
+    "peer-access-denied": ProblemType("Another service has refused this service's credentials.", RETRY),
 }
 
 _STATE_PROBLEMS: Mapping[str, ProblemType] = {
@@ -221,6 +240,7 @@ _GRPC_PROBLEMS: Mapping[str, ProblemType] = {
 
 PROBLEM_TYPES: dict[str, ProblemType] = {
     **_REQUEST_PROBLEMS,
+    **_ACCESS_PROBLEMS,
     **_STATE_PROBLEMS,
     **_ADMIN_PROBLEMS,
     **_INFRASTRUCTURE_PROBLEMS,

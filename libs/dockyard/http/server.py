@@ -12,6 +12,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.errors import StartupError
+from dockyard.http.allowed_hosts import AllowedHostsMiddleware
 from dockyard.http.limits import MAX_HEADER_BYTES, RequestLimitsMiddleware
 from dockyard.runtime.certificates import CertificateStore
 from dockyard.runtime.sockets import HTTP_BACKLOG
@@ -32,6 +33,7 @@ class HttpServerOptions:
         root_path: The path prefix that a proxy strips, such as `/api`.
         forwarded_allow_ips: Comma-separated proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are trusted.
         cors_origins: Origins that may call the API from a browser. Empty disables CORS.
+        allowed_hosts: The values that the `Host` header may have, without a port. `*` is a wildcard.
         certificates: Enables mutual TLS.
     """
 
@@ -41,6 +43,7 @@ class HttpServerOptions:
     root_path: str = ""
     forwarded_allow_ips: str = "127.0.0.1"
     cors_origins: Sequence[str] = ()
+    allowed_hosts: Sequence[str] = ("localhost", "127.0.0.1")
     certificates: CertificateStore | None = None
 
 
@@ -48,7 +51,7 @@ class HttpServer:
     """A uvicorn server for one application on a socket that is already bound."""
 
     def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpServerOptions) -> None:
-        app = RequestLimitsMiddleware(app, options.body_timeout_seconds)
+        app = RequestLimitsMiddleware(AllowedHostsMiddleware(app, options.allowed_hosts), options.body_timeout_seconds)
         if options.cors_origins:
             # Around the whole application, so that a browser can read error responses too.
             app = CORSMiddleware(

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from dockyard.errors import InvalidRequestError
-from dockyard.validation import JUSTIFICATION, OPERATOR
+from dockyard.validation import JUSTIFICATION
 
 DEAD_LETTERED, DEFERRED = "dead-lettered", "deferred"
 # Ids come from a 64-bit sequence.
@@ -71,7 +71,6 @@ class OperatorAuditInfo:
     evidence: str = ""
 
     def __post_init__(self) -> None:
-        OPERATOR.check("operator", self.operator)
         JUSTIFICATION.check("justification", self.justification)
         if self.evidence:
             JUSTIFICATION.check("evidence", self.evidence)

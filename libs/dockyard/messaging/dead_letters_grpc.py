@@ -5,6 +5,8 @@ from typing import Any
 
 import grpc
 
+from dockyard.auth.grpc_rules import allow_users
+from dockyard.auth.identity import OPERATOR, OPERATOR_READ, current_caller
 from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.page_tokens import decode_page_token, encode_page_token, resolve_page_size
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
@@ -22,6 +24,7 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
     def __init__(self, admin: DeadLetterAdmin) -> None:
         self._admin = admin
 
+    @allow_users(OPERATOR_READ)
     async def ListMessages(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.ListMessagesRequest, context: Context
     ) -> messages_pb2.ListMessagesResponse:
@@ -38,22 +41,27 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
             next_page_token=_next_page_token([item.message_id for item in items], limit, "messages", request.state),
         )
 
+    @allow_users(OPERATOR)
     async def RetryMessage(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.RetryMessageRequest, context: Context
     ) -> messages_pb2.RetryMessageResponse:
         """Schedule a dead letter for another attempt, and return the audit log entry for the operator's request."""
-        action = await self._admin.retry(request.message_id, OperatorAuditInfo(request.operator, request.justification))
+        action = await self._admin.retry(
+            request.message_id, OperatorAuditInfo(current_caller().subject, request.justification)
+        )
         return to_message(messages_pb2.RetryMessageResponse, action=action)
 
+    @allow_users(OPERATOR)
     async def SkipMessage(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.SkipMessageRequest, context: Context
     ) -> messages_pb2.SkipMessageResponse:
         """Discard a dead letter without applying it, and return the audit log entry for the operator's request."""
         action = await self._admin.skip(
-            request.message_id, OperatorAuditInfo(request.operator, request.justification, request.evidence)
+            request.message_id, OperatorAuditInfo(current_caller().subject, request.justification, request.evidence)
         )
         return to_message(messages_pb2.SkipMessageResponse, action=action)
 
+    @allow_users(OPERATOR_READ)
     async def ListMessageActions(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.ListMessageActionsRequest, context: Context
     ) -> messages_pb2.ListMessageActionsResponse:

@@ -7,6 +7,8 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Query
 from pydantic import Field
 
+from dockyard.auth.identity import current_caller
+from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.http.json_bodies import (
     PageToken,
     RequestBody,
@@ -22,7 +24,7 @@ from dockyard.messaging.dead_letter_types import (
     is_numeric_id,
     validate_state,
 )
-from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID, OPERATOR
+from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID
 
 MessageId = Annotated[str, MESSAGE_ID, Field(description="The `message_id` of a dead letter.", examples=["1"])]
 StateFilter = Annotated[
@@ -37,13 +39,8 @@ PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 
 
 class RetryDeadLetterIn(RequestBody):
-    """A request body for retrying a dead letter, with the operator's name and justification for the audit log."""
+    """A request body for retrying a dead letter, with the operator's justification for the audit log."""
 
-    operator: Annotated[
-        str,
-        OPERATOR,
-        Field(description="The operator's name, for the audit log.", examples=["ada"]),
-    ]
     justification: Annotated[
         str,
         JUSTIFICATION,
@@ -121,7 +118,7 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
     """Create the admin routes under `/v1/messages` that list, retry and skip dead letters."""
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute)
 
-    @routes.get("")
+    @routes.get("", dependencies=READING_OPERATORS)
     async def list_messages(
         state: StateFilter = "",
         page_size: PageSize = PAGE_SIZE,
@@ -136,7 +133,7 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
             messages=DeferredMessageOut.from_objects(items), next_page_token=encode_page_token(after, "messages", state)
         )
 
-    @routes.get("/actions")
+    @routes.get("/actions", dependencies=READING_OPERATORS)
     async def list_message_actions(
         page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
     ) -> DeadLetterAuditPageOut:
@@ -150,18 +147,20 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
             next_page_token=encode_page_token(before, "message-actions"),
         )
 
-    @routes.post("/{message_id}/retry")
+    @routes.post("/{message_id}/retry", dependencies=OPERATORS)
     async def retry_message(message_id: MessageId, body: RetryDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Retry a dead letter. Once it is applied, the messages queued behind it are processed."""
         return DeadLetterAuditEntryOut.model_validate(
-            await get_admin().retry(message_id, OperatorAuditInfo(body.operator, body.justification))
+            await get_admin().retry(message_id, OperatorAuditInfo(current_caller().subject, body.justification))
         )
 
-    @routes.post("/{message_id}/skip")
+    @routes.post("/{message_id}/skip", dependencies=OPERATORS)
     async def skip_message(message_id: MessageId, body: SkipDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Discard a dead letter without applying it. The audit log keeps the message and the evidence."""
         return DeadLetterAuditEntryOut.model_validate(
-            await get_admin().skip(message_id, OperatorAuditInfo(body.operator, body.justification, body.evidence))
+            await get_admin().skip(
+                message_id, OperatorAuditInfo(current_caller().subject, body.justification, body.evidence)
+            )
         )
 
     return routes

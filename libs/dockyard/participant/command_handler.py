@@ -24,6 +24,7 @@ from dockyard.participant.results import key_reused_error
 from dockyard.participant.retention import KeepKeys, KeyPurge, start_key_purge
 from dockyard.payloads import Codec, codec_for
 from dockyard.runtime.batching import Batcher, LingerPolicy
+from dockyard.runtime.request_context import callers_key
 from dockyard.telemetry.tracing import use_context
 from dockyard.transaction import Transaction
 
@@ -79,9 +80,9 @@ class CommandHandler(Generic[RequestT, ResultT]):
 
         Args:
             request: Passed to the handler.
-            key: The client's idempotency key. A later request with the same key gets the first one's result or
-                `RejectedError`, and the handler does not run. Any other error leaves the key unused. Keys are kept for
-                `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`.
+            key: The client's idempotency key. A later request from the same caller with the same key gets the first
+                one's result or `RejectedError`, and the handler does not run. Any other error leaves the key unused.
+                Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`.
             fingerprint: The content that must be equal in requests with one key. Defaults to the encoded request. Pass
                 it if the request has parts that differ between retries, such as a new id.
 
@@ -101,6 +102,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         batcher = self._get_context().get(self._create_batcher)
         if key is None:
             return await batcher.submit(_QueuedRequest(request, "", None, get_current()))
+        key = callers_key(key)
         request_type: type = type(request)
         payload = codec_for(request_type).encode(request) if fingerprint is None else fingerprint
         claim_request = key_claim_request(key, self.name, payload)

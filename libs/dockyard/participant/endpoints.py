@@ -7,6 +7,7 @@ from typing import Annotated
 from fastapi import APIRouter
 from pydantic import Field
 
+from dockyard.auth.routes import READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
@@ -52,7 +53,7 @@ def trail_router(service: str, get_context: Callable[[], ServiceContext]) -> API
     """Create the route that returns the audit trail of a distributed transaction."""
     router = APIRouter(prefix="/v1", tags=[service])
 
-    @router.get("/transactions/{transaction_id:path}/trail")
+    @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
         """Get what this service did for a distributed transaction, including how long it held or locked resources."""
         trail = await get_context().get(ParticipantRuntime).get_trail(transaction_id)

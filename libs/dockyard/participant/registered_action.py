@@ -4,9 +4,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, TypeVar, cast
 
+from sqlalchemy import text
+
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import TransactionExpiredError
+from dockyard.errors import PermissionDeniedError, TransactionExpiredError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
@@ -15,6 +17,8 @@ from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.handler_calls import check_result
 from dockyard.participant.idempotent_calls import bind_key, key_transaction_id
 from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.runtime.ids import is_sortable_id
+from dockyard.runtime.request_context import callers_key
 from dockyard.telemetry.tracing import use_context
 from dockyard.transaction import Transaction
 
@@ -22,6 +26,8 @@ RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
 
 Finder = Callable[[Transaction], Awaitable[ResultT | None]]
+
+HAS_COORDINATOR = text("SELECT EXISTS (SELECT FROM barrier WHERE transaction_id = :id AND coordinator <> '')")
 
 
 class RegisteredAction(ABC, Generic[RequestT, ResultT]):
@@ -53,12 +59,13 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
 
         Args:
             request: Passed to the handler.
-            transaction_id: The id by which the action can be undone. Defaults to `key:<key>`.
+            transaction_id: The id by which the action can be undone. Defaults to `transaction_id_for(key)`.
             key: The client's idempotency key.
 
         Raises:
             RejectedError: If the handler rejected the request, now or earlier, or the action was undone first.
             IdempotencyKeyReusedError: If the transaction id or the key was used with a different request.
+            PermissionDeniedError: If the id is a coordinator's, or has the form of one, as those from `new_id` do.
             UnavailableError: If the action had no effect. Retry.
             InDoubtError: If the outcome is unknown. Retry with the same arguments.
             ValueError: If neither `transaction_id` nor `key` is given.
@@ -68,7 +75,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             return cast(ResultT, await self._execute_local(command, key))
         if key is None:
             raise ValueError(f"pass transaction_id or key, so that a retry of {self.action.name} can be recognised")
-        command = ActionCommand(self.action, key_transaction_id(key), Operation.DO, request)
+        command = ActionCommand(self.action, self.transaction_id_for(key), Operation.DO, request)
         return cast(ResultT, await self._execute_local(command, None))
 
     async def undo(self, transaction_id: str, *, key: str | None = None) -> ResultT | None:
@@ -83,8 +90,13 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
 
         Raises:
             RejectedError: If the compensation was rejected, now or earlier.
+            PermissionDeniedError: If the id is a coordinator's, or has the form of one, as those from `new_id` do.
         """
         return await self._execute_local(ActionCommand(self.action, transaction_id, Operation.UNDO), key)
+
+    def transaction_id_for(self, key: str) -> str:
+        """Return the transaction id of an action that the current caller performs with only an idempotency key."""
+        return key_transaction_id(callers_key(key))
 
     def find(self, finder: Finder[ResultT]) -> Finder[ResultT]:
         """Declare `async def hook(tx)`, which rebuilds the action's result for `tx.id` from the service's own tables.
@@ -134,7 +146,24 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
 
     async def _execute_local(self, command: ActionCommand, key: str | None) -> ResultT | None:
         context = self._get_context()
+        await _refuse_coordinated(context, command.transaction_id)
         if key is not None:
             operation = self.action.name if command.operation is Operation.DO else f"undo-{self.action.name}"
-            await bind_key(context, key, operation, command.transaction_id.encode() + command.claim_request.fingerprint)
+            payload = command.transaction_id.encode() + command.claim_request.fingerprint
+            await bind_key(context, callers_key(key), operation, payload)
         return await self.execute(context.get(ParticipantRuntime), command, DEFAULT_OPTIONS)
+
+
+async def _refuse_coordinated(context: ServiceContext, transaction_id: str) -> None:
+    """Raise `PermissionDeniedError` for a coordinator's transaction, whose state would not match a direct change.
+
+    A saga's id is recognised by its form, even before its first command arrives. Choreography can use other ids.
+    """
+    if not is_sortable_id(transaction_id):
+        async with context.database.read() as connection:
+            if not await connection.scalar(HAS_COORDINATOR, {"id": transaction_id}):
+                return
+    raise PermissionDeniedError(
+        f"only its coordinator may change the transaction {transaction_id}; cancel it there",
+        code="coordinated-transaction",
+    )

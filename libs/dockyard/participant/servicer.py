@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 
+from dockyard.auth.grpc_rules import allow_services
 from dockyard.errors import InDoubtError, InvalidRequestError
 from dockyard.grpc.validation import validate_message
 from dockyard.participant.action import Action, RequestT
@@ -54,9 +55,11 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         """Register the servicer on a gRPC server."""
         participant_pb2_grpc.add_ParticipantServiceServicer_to_server(self, server)
 
+    @allow_services
     def Execute(self, requests: AsyncIterator[participant_pb2.ExecuteRequest], context: Context) -> Any:
         return self._stream.serve(requests, context)
 
+    @allow_services
     async def ExecuteBatch(
         self, request: participant_pb2.ExecuteBatchRequest, context: Context
     ) -> participant_pb2.ExecuteBatchResponse:
@@ -64,6 +67,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         results = await execute_batch(request.commands, execute)
         return participant_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
+    @allow_services
     async def GetTrail(
         self, request: participant_pb2.GetTrailRequest, context: Context
     ) -> participant_pb2.GetTrailResponse:

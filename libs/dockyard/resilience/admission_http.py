@@ -10,6 +10,7 @@ from fastapi import Depends, FastAPI, Request, Response
 from msgspec.structs import replace
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from dockyard.auth.routes import identify
 from dockyard.errors import OverloadedError
 from dockyard.http.normalisation import route_path
 from dockyard.http.problem_details import to_problem_response
@@ -67,13 +68,21 @@ class EarlyRejectionMiddleware:
         await handler(scope, receive, send)
 
 
-async def client_address(request: Request) -> str:
-    """Return the client's IP address. Behind a trusted proxy, this is the forwarded address."""
+async def identify_client(request: Request) -> str:
+    """Return the id of a request's user, or the client's IP address if the request has no token.
+
+    Behind a trusted proxy, the address is the forwarded one.
+
+    Raises:
+        UnauthenticatedError: If the request has an invalid token.
+    """
+    if "authorization" in request.headers:
+        return (await identify(request)).id
     return request.client.host if request.client else ""
 
 
 def rate_limit(
-    policy: RateLimit | Callable[[], RateLimit], *, key: Callable[..., Awaitable[str] | str] = client_address
+    policy: RateLimit | Callable[[], RateLimit], *, key: Callable[..., Awaitable[str] | str] = identify_client
 ) -> Dependency:
     """Create a FastAPI dependency that rate-limits each client and reports its quota in `RateLimit` headers.
 
@@ -84,7 +93,8 @@ def rate_limit(
     Args:
         policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
             A function is called for each request, so it can read the service's settings.
-        key: A dependency that returns the identity to limit by. Defaults to the client's IP address.
+        key: A dependency that returns the identity to limit by. Defaults to `Caller.id` of the token's user, or
+            to the client's IP address if the request has no token.
 
     Raises:
         ValueError: The policy cannot be parsed.

@@ -1,12 +1,13 @@
 """A gRPC client for calls to another service, with timeouts and, for reads, retries and a circuit breaker."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Self, TypeVar
 
-from dockyard.grpc.client import call_unary, create_channel
+from dockyard.errors import PermissionDeniedError, UnauthenticatedError, UnavailableError
+from dockyard.grpc.client import call_unary
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.deadline import Deadline
-from dockyard.runtime.certificates import CertificateStore
 from dockyard.runtime.clock import SystemClock
 
 R = TypeVar("R")
@@ -21,19 +22,16 @@ class GrpcServiceClient:
         name: The service's name in errors and metrics.
         grpc_channel: The channel to the service.
         policy: Defaults to a `CallPolicy` with the default settings.
+        metadata: Sent with every call, to identify this service.
     """
 
-    def __init__(self, name: str, grpc_channel: Any, policy: CallPolicy | None = None) -> None:
+    def __init__(
+        self, name: str, grpc_channel: Any, policy: CallPolicy | None = None, metadata: Sequence[tuple[str, str]] = ()
+    ) -> None:
+        self.metadata = metadata
         self.name = name
         self.policy = policy or CallPolicy(name)
         self._channel = grpc_channel
-
-    @classmethod
-    def open(
-        cls, name: str, address: str, certificates: CertificateStore | None, policy: CallPolicy | None = None
-    ) -> Self:
-        """Create a gRPC service client whose channel connects on first use and reconnects after a failure."""
-        return cls(name, create_channel(address, certificates), policy)
 
     async def __aenter__(self) -> Self:
         return self
@@ -49,9 +47,23 @@ class GrpcServiceClient:
         """Make a read-only unary gRPC call with retries and hedging, all within `timeout_seconds`."""
         deadline = Deadline.after(timeout_seconds, _monotonic())
         return await self.policy.read(
-            lambda: call_unary(method, request, deadline.remaining_seconds(_monotonic())), timeout_seconds
+            lambda: self.send(method, request, deadline.remaining_seconds(_monotonic())), timeout_seconds
         )
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
-        return await call_unary(method, request, timeout_seconds)
+        with self.translate_access_errors():
+            return await call_unary(method, request, timeout_seconds, self.metadata)
+
+    @contextmanager
+    def translate_access_errors(self) -> Iterator[None]:
+        """Raise `UnavailableError` if the service refuses this service's credentials.
+
+        That is a configuration error, which must neither reject a saga's step nor reach a user as their own 401.
+        """
+        try:
+            yield
+        except (UnauthenticatedError, PermissionDeniedError) as error:
+            raise UnavailableError(
+                f"{self.name} refused the call: {error.message}", code="peer-access-denied"
+            ) from error

@@ -1,9 +1,10 @@
 """Selection of the outbound HTTP proxy for external calls, from `http_proxy`, `https_proxy` and `no_proxy`."""
 
 from collections.abc import Mapping
-from ipaddress import ip_address
 from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
+
+from dockyard.runtime.url_validation import is_loopback
 
 # The channel option that makes gRPC ignore the proxy variables.
 GRPC_NO_PROXY = ("grpc.enable_http_proxy", 0)
@@ -13,7 +14,7 @@ def proxy_for(url: str) -> str | None:
     """Return the URL of the proxy for an external `url`, or None. Loopback addresses never use a proxy."""
     parts = urlsplit(url)
     proxy = getproxies().get(parts.scheme)
-    if not proxy or _is_loopback(parts.hostname or "") or proxy_bypass(parts.netloc.rpartition("@")[2]):
+    if not proxy or is_loopback(parts.hostname or "") or proxy_bypass(parts.netloc.rpartition("@")[2]):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
 
@@ -24,10 +25,3 @@ def no_proxy_with_loopback(environ: Mapping[str, str]) -> str:
     if hosts == "*":
         return hosts
     return ",".join(filter(None, (hosts, "127.0.0.1", "localhost")))
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -17,6 +17,7 @@ from enum import IntEnum
 import msgspec
 
 from dockyard.errors import UnavailableError
+from dockyard.runtime.caller import Caller
 from dockyard.runtime.clock import SystemClock
 
 # The ASGI extension through which the HTTP server passes a connection's default context to the application.
@@ -58,12 +59,14 @@ class RequestContext(msgspec.Struct, frozen=True):
         priority: Determines which requests are shed first under overload.
         attempt: 1 for the first attempt, and higher for retries.
         client: The state of the client's connection.
+        caller: The authenticated user or service, or None. It is not propagated to other services.
     """
 
     deadline: float = math.inf
     priority: Priority = Priority.NORMAL
     attempt: int = 1
     client: ClientDisconnectFlag = _ALWAYS_CONNECTED
+    caller: Caller | None = None
 
     @property
     def remaining_seconds(self) -> float:
@@ -116,6 +119,12 @@ class use_request_context:  # noqa: N801  (named like `suppress`; a generator wo
 def set_request_context(context: RequestContext) -> None:
     """Set the current request's deadline, priority and attempt number for the rest of the asyncio task."""
     _current.set(context)
+
+
+def callers_key(key: str) -> str:
+    """Return the form in which the current caller's idempotency key is stored, so that callers do not share keys."""
+    caller = current_request().caller
+    return key if caller is None else caller.own_key(key)
 
 
 def parse_priority(urgency: str) -> Priority:

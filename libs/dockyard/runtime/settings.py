@@ -5,10 +5,11 @@ container platforms pass secrets. A variable with the prefix that matches no fie
 noticed. Field descriptions are published in docs/configuration.md.
 """
 
+import json
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator
 from pydantic.fields import FieldInfo
@@ -16,9 +17,12 @@ from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
 from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
-from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
+from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
+# Only public-key algorithms: with a symmetric one, anyone who knows the issuer's public key could sign tokens.
+_ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
+_PEER_SECRET = r"[A-Za-z0-9_+/=-]{32,256}"
 
 S = TypeVar("S", bound="Settings")
 
@@ -130,6 +134,60 @@ class ServiceSettings(DatabaseSettings):
         ge=1, le=65535, description="Port of `/metrics` and the admin REST API. Do not expose it to clients."
     )
     admin_grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the admin gRPC API. 0 disables it.")
+    internal_grpc_port: int = Field(
+        default=0,
+        ge=0,
+        le=65535,
+        description="Port of the gRPC API for other services, such as saga commands. Do not expose it to clients. 0"
+        " disables it.",
+    )
+    allowed_hosts: str = Field(
+        default="localhost,127.0.0.1,[::1]",
+        description="Comma-separated host names, without ports, that an HTTP request's `Host` header may have."
+        " `*.example.com` matches subdomains. Health checks and `/metrics` accept any host.",
+    )
+    auth_issuer: str = Field(
+        default="",
+        description="URL of the OpenID Connect provider, exactly as in the tokens' `iss` claim. Required unless there"
+        " is a development key. See [Authentication](authentication.md).",
+    )
+    auth_development_key: str = Field(
+        default="",
+        description="For development only: the public key, in PEM format, of the tokens from `dockyard token`. A"
+        " service with `AUTH_ISSUER` refuses to start with it.",
+    )
+    auth_audience: str = Field(
+        default="dockyard", min_length=1, description="The value that a token's `aud` claim must contain."
+    )
+    auth_jwks_url: str = Field(
+        default="",
+        pattern=r"^(https?://.+)?$",
+        description="URL of the issuer's keys. If empty, it is read from the issuer's discovery document.",
+    )
+    auth_algorithms: str = Field(
+        default="RS256,ES256",
+        pattern=rf"^{_ALGORITHM}(,{_ALGORITHM})*$",
+        description="Comma-separated signature algorithms that are accepted. Only public-key algorithms are allowed.",
+    )
+    auth_token_types: str = Field(
+        default="at+jwt",
+        min_length=1,
+        description="Comma-separated values that a token's `typ` header may have. Many providers use `JWT`.",
+    )
+    auth_subject_claim: str = Field(default="sub", min_length=1, description="The claim with the user's id.")
+    auth_scope_claim: str = Field(
+        default="scope",
+        min_length=1,
+        description="The claim with the scopes, as a list or separated by spaces. A path such as `realm_access.roles`"
+        " selects a nested claim.",
+    )
+    auth_keys_cooldown_seconds: float = Field(
+        default=30,
+        gt=0,
+        le=300,
+        description="Minimum time between two fetches of the issuer's keys. Publish a new key this long before its"
+        " first use.",
+    )
     root_path: str = Field(
         default="",
         pattern=r"^(/[A-Za-z0-9._~-]+)*$",
@@ -178,7 +236,19 @@ class ServiceSettings(DatabaseSettings):
     )
     peers: dict[str, str] = Field(
         default={},
-        description="The services that this one calls, as a JSON object from name to gRPC `host:port` or HTTP URL.",
+        description="The services that this one calls, as a JSON object from name to the `host:port` of its"
+        " internal gRPC port, or to an HTTP URL.",
+    )
+    peer_secrets: dict[str, Annotated[str, Field(pattern=rf"^{_PEER_SECRET}(,{_PEER_SECRET})*$")]] = Field(
+        default={},
+        repr=False,
+        description="The secret that this service shares with each gRPC peer, as a JSON object by name. Not used with"
+        " mTLS. To rotate one, list several with commas: the first is sent, and all are accepted.",
+    )
+    callers: list[str] = Field(
+        default=[],
+        description="The services that may send commands to this one and call its internal gRPC methods, as a JSON"
+        " array of names.",
     )
     lease_seconds: float = Field(
         default=4,
@@ -273,10 +343,34 @@ class ServiceSettings(DatabaseSettings):
             raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
         return namespace
 
+    @field_validator("auth_issuer")
+    @classmethod
+    def _require_secure_issuer(cls, url: str) -> str:
+        if url and not is_secure_url(url):
+            raise PydanticCustomError("auth_issuer", "must be the https URL of your identity provider")
+        return url
+
+    @field_validator("auth_development_key")
+    @classmethod
+    def _refuse_with_issuer(cls, key: str, info: ValidationInfo) -> str:
+        if key and info.data.get("auth_issuer"):
+            raise PydanticCustomError("development_key", "not allowed together with AUTH_ISSUER; remove it")
+        return key
+
+    @field_validator("peer_secrets", mode="before")
+    @classmethod
+    def _parse_secret_file(cls, value: object) -> object:
+        return json.loads(value) if isinstance(value, str) else value
+
     @property
     def grpc_connection_options(self) -> GrpcServerConnectionOptions:
         """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
         return GrpcServerConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
+
+
+def split_list(setting: str) -> list[str]:
+    """Return the items of a comma-separated setting."""
+    return setting.replace(",", " ").split()
 
 
 def load_settings(cls: type[S]) -> S:

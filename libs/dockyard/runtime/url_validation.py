@@ -4,6 +4,7 @@ A client's error for a malformed URL can quote parts of it, including the passwo
 """
 
 import re
+from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 MALFORMED_URL_MESSAGE = (
@@ -31,3 +32,21 @@ def is_parseable_url(url: str) -> bool:
     hosts = parts.netloc.rpartition("@")[2].split(",")
     # An @ after the host means that an unescaped password ended the host part early.
     return "@" not in parts.path + parts.query + parts.fragment and all(_HOST.fullmatch(host) for host in hosts)
+
+
+def is_secure_url(url: str) -> bool:
+    """Return whether a URL uses https, or http to this machine."""
+    if not is_parseable_url(url):
+        return False
+    parts = urlsplit(url)
+    return bool(parts.hostname) and (
+        parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname or ""))
+    )
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether a host name or address refers to this machine."""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

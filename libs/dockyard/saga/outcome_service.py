@@ -10,6 +10,7 @@ from typing import Any
 import grpc
 from sqlalchemy import text
 
+from dockyard.auth.grpc_rules import allow_peers
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import SECONDS_PER_DAY
 from dockyard.errors import DockyardError, InvalidRequestError
@@ -113,6 +114,7 @@ class OutcomeServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
     def __init__(self, outcomes: OutcomeService) -> None:
         self._outcomes = outcomes
 
+    @allow_peers
     async def Resolve(
         self, request: coordination_pb2.ResolveRequest, context: Context
     ) -> coordination_pb2.ResolveResponse:
@@ -120,6 +122,7 @@ class OutcomeServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
         outcomes = await self._outcomes.resolve(_limit(request.transaction_ids))
         return coordination_pb2.ResolveResponse(outcomes=[OUTCOME_TO_PROTO[outcome] for outcome in outcomes])
 
+    @allow_peers
     async def ListEnded(
         self, request: coordination_pb2.ListEndedRequest, context: Context
     ) -> coordination_pb2.ListEndedResponse:

@@ -5,6 +5,7 @@ Commands that arrive while a call is in flight form the next batch. See ADR 32.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -326,18 +327,20 @@ class _CommandStreams:
 
     def __init__(self, peer: GrpcServiceClient, clock: Clock) -> None:
         stub = peer.stub(participant_pb2_grpc.ParticipantServiceStub)
+        open_stream = partial(stub.Execute, metadata=peer.metadata)
+        self._peer = peer
         self._clock = clock
         self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
         self._action_stream, self._completion_stream = (
-            GrpcCommandMultiplexer(stub.Execute, participant_pb2.ExecuteRequest) for _ in range(2)
+            GrpcCommandMultiplexer(open_stream, participant_pb2.ExecuteRequest) for _ in range(2)
         )
 
     async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:
         sent_at_ms = self._clock.unix_ms()
         is_action = commands[0].operation == participant_pb2.OPERATION_DO
-        results, responded_at_ms = await (self._action_stream if is_action else self._completion_stream).execute(
-            commands, timeout_seconds
-        )
+        streams = self._action_stream if is_action else self._completion_stream
+        with self._peer.translate_access_errors():
+            results, responded_at_ms = await streams.execute(commands, timeout_seconds)
         if responded_at_ms:
             midpoint_ms = (sent_at_ms + self._clock.unix_ms()) / 2
             self._skew.set((responded_at_ms - midpoint_ms) / 1000)

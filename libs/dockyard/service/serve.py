@@ -34,7 +34,13 @@ from dockyard.runtime import failpoints
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
 from dockyard.runtime.certificates import CertificateStore, get_certificate_store
 from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
+from dockyard.runtime.settings import (
+    InvalidSettingsError,
+    ServiceSettings,
+    load_database_url,
+    load_settings,
+    split_list,
+)
 from dockyard.runtime.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
@@ -75,8 +81,9 @@ class ServiceComponents:
     Attributes:
         app: The public HTTP application.
         admin_app: The HTTP application for operators, on its own port.
-        grpc: The gRPC server for clients and other services, if any.
+        grpc: The gRPC server for clients, if any.
         admin_grpc: The gRPC server for operators, on its own port, if any.
+        internal_grpc: The gRPC server for other services, on its own port, if any.
         background_tasks: Tasks that run until shutdown and are restarted if they stop.
         release_waiters: Called at shutdown to wake long-polling requests, so that they do not delay it.
         drain: Awaited in order after the servers have stopped, to finish work in flight.
@@ -86,6 +93,7 @@ class ServiceComponents:
     admin_app: FastAPI
     grpc: GrpcServer | None = None
     admin_grpc: GrpcServer | None = None
+    internal_grpc: GrpcServer | None = None
     background_tasks: Sequence[BackgroundTask] = ()
     release_waiters: Callable[[], None] = lambda: None
     drain: Sequence[Callable[[], Awaitable[None]]] = field(default=())
@@ -259,13 +267,15 @@ def _create_http_servers(
     certificates: CertificateStore | None,
 ) -> Sequence[HttpServer]:
     """Create the public and admin HTTP servers. Proxy and CORS settings apply to the first, mTLS to the second."""
-    common = HttpServerOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
+    common = HttpServerOptions(
+        settings.drain_seconds, settings.http_body_timeout_seconds, allowed_hosts=split_list(settings.allowed_hosts)
+    )
     public = replace(
         common,
         parser=settings.http_parser,
         root_path=settings.root_path,
         forwarded_allow_ips=settings.forwarded_allow_ips,
-        cors_origins=settings.cors_origins.replace(",", " ").split(),
+        cors_origins=split_list(settings.cors_origins),
     )
     admin = replace(common, certificates=certificates)
     return HttpServer(components.app, sockets[0], public), HttpServer(components.admin_app, sockets[1], admin)
@@ -297,7 +307,7 @@ async def _delay_shutdown(
 
 async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
     """Hand the listening ports over to the replacement process without resetting connections not yet accepted."""
-    grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
+    grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port, settings.internal_grpc_port) if port]
     for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
         hand_over_port(port)
     for listener in sockets:
@@ -313,7 +323,11 @@ async def _start_grpc_servers(
 ) -> Sequence[GrpcServer]:
     """Bind and start each of the service's gRPC servers that has a port configured, and return those servers."""
     started = []
-    for grpc_server, port in ((components.grpc, settings.grpc_port), (components.admin_grpc, settings.admin_grpc_port)):
+    for grpc_server, port in (
+        (components.grpc, settings.grpc_port),
+        (components.admin_grpc, settings.admin_grpc_port),
+        (components.internal_grpc, settings.internal_grpc_port),
+    ):
         if grpc_server is not None and port:
             bind_grpc(grpc_server[0], settings.host, port, certificates)
             await grpc_server[0].start()

@@ -4,7 +4,6 @@ import asyncio
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Generic, TypeVar, cast, overload
@@ -15,17 +14,19 @@ from fastapi import APIRouter
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
+from dockyard.auth.routes import OPERATORS, find_undeclared_routes
+from dockyard.auth.tokens import open_verifier
 from dockyard.choreography.declarations import Rule, get_publications
 from dockyard.choreography.runner import RuleRunner
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.db.schema import check_schema, require_migrations
+from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import PROJECTION_SERVICE, ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
 from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.projection import Projection, for_each_event
 from dockyard.eventsourcing.repository import Repository
-from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
@@ -64,7 +65,6 @@ from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.batching import LingerPolicy
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare_failpoints
-from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga.admin.grpc_api import TRANSACTION_SERVICE, TransactionServicer
 from dockyard.saga.admin.http_api import transaction_router
@@ -73,7 +73,8 @@ from dockyard.saga.builder import Saga
 from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
-from dockyard.service.serve import GrpcServer, ServiceComponents, ServiceDefinition, exit_if_run_directly
+from dockyard.service.grpc_apis import DeclaredServicer, GrpcApis
+from dockyard.service.serve import ServiceComponents, ServiceDefinition, exit_if_run_directly
 from dockyard.transaction import Transaction
 from dockyard.v1 import projections_pb2_grpc
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
@@ -115,14 +116,6 @@ class Resource(Generic[T]):
         self._values.append(await value if inspect.iscoroutine(value) else value)
 
 
-@dataclass(frozen=True, slots=True)
-class _Servicer:
-    name: str
-    create: Callable[[], Any]
-    register: Callable[[Any, Any], None]
-    is_admin: bool
-
-
 class Service(Generic[S]):
     """A microservice: a FastAPI app, a gRPC server, a PostgreSQL database and the handlers declared on them.
 
@@ -160,7 +153,7 @@ class Service(Generic[S]):
         self.admin_app = create_admin_app(name, [self._check_database])
         self.app.router.route_class = StrictJsonRoute
         self._resources: list[Resource[Any]] = []
-        self._servicers: list[_Servicer] = []
+        self._servicers: list[DeclaredServicer] = []
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
         self._action_names: set[str] = set()
         self._handler_names: set[str] = set()
@@ -516,7 +509,7 @@ class Service(Generic[S]):
 
         Args:
             policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share the quota.
-            key: The identity to limit by.
+            key: The identity to limit by. `current_caller().id` shares the quota with `rate_limit`'s default.
 
         Raises:
             RateLimitedError: If the client has used its quota.
@@ -550,13 +543,16 @@ class Service(Generic[S]):
     ) -> None:
         """Serve a gRPC service, with health checks, reflection, tracing and error mapping.
 
+        Each method declares who may call it, with the decorators of `dockyard.auth`. The servicer is served on the
+        internal port if a method allows services, and on the public port if one allows users or anyone.
+
         Args:
             name: The full name of the gRPC service, such as `travel.v1.TripService`.
             create: The servicer's class, or a function that returns the servicer. It is called at startup.
             register: The generated function `add_…Servicer_to_server`.
-            admin: Serve it on the admin port.
+            admin: Use the admin port instead of the public one.
         """
-        self._servicers.append(_Servicer(name, create, register, admin))
+        self._servicers.append(DeclaredServicer(name, create, register, admin))
 
     @asynccontextmanager
     async def running(
@@ -569,7 +565,8 @@ class Service(Generic[S]):
     ) -> AsyncIterator[ServiceContext]:
         """Run the service in the current event loop without listening on any port, for tests and scripts.
 
-        The database must be migrated. Call `app` through `httpx.ASGITransport`.
+        The database must be migrated. Call `app` through `httpx.ASGITransport`. For tokens, create a
+        `dockyard.auth.DevelopmentIssuer`, and put its `public_key` into the setting `auth_development_key`.
         """
         async with self._open(settings, clock or SystemClock(), safeguards) as context:
             try:
@@ -599,6 +596,7 @@ class Service(Generic[S]):
                 await check_schema(self.context.database, self.migrations, self.name)
                 for resource in self._resources:
                     await resource.open(self.context)
+                await self._protect_apis(self.context)
                 yield self.context
         finally:
             self._context = None
@@ -614,34 +612,42 @@ class Service(Generic[S]):
                     hook()
 
             if settings.failpoint_api:
-                self.admin_app.add_api_route(FAILPOINT_PATH, put_failpoint, methods=["PUT"], include_in_schema=False)
+                self.admin_app.add_api_route(
+                    FAILPOINT_PATH, put_failpoint, methods=["PUT"], dependencies=OPERATORS, include_in_schema=False
+                )
             init_request_metrics(self.app)
             init_request_metrics(self.admin_app)
+            grpc_apis = context.get(self._create_grpc_apis)
             yield ServiceComponents(
                 app=self.app,
                 admin_app=self.admin_app,
-                grpc=self._create_grpc_server(admin=False),
-                admin_grpc=self._create_grpc_server(admin=True),
+                grpc=grpc_apis.create_client_server(admin=False),
+                admin_grpc=grpc_apis.create_client_server(admin=True),
+                internal_grpc=grpc_apis.create_internal_server(),
                 background_tasks=context.tasks,
                 release_waiters=release_waiters,
                 drain=context.drain_hooks,
             )
 
-    def _create_grpc_server(self, *, admin: bool) -> GrpcServer:
-        servicers = [servicer for servicer in self._servicers if servicer.is_admin is admin]
-        names = [servicer.name for servicer in servicers]
-
-        def register_all(server: Any) -> None:
-            for servicer in servicers:
-                servicer.register(servicer.create(), server)
-
-        return create_server(
-            names,
-            register_all,
-            self.settings.grpc_connection_options,
-            Priority.CRITICAL if admin else Priority.NORMAL,
-            BATCH_REQUEST_BYTES_MAX if PARTICIPANT_SERVICE in names else REQUEST_BYTES_MAX,
+    async def _protect_apis(self, context: ServiceContext) -> None:
+        """Give the applications and gRPC servicers their token verifier, and check that all of them declare a rule."""
+        verifier = await context.exit_stack.enter_async_context(
+            open_verifier(context.settings, context.clock, context.add_task)
         )
+        self.app.state.token_verifier = self.admin_app.state.token_verifier = verifier
+        if routes := [*find_undeclared_routes(self.app), *find_undeclared_routes(self.admin_app)]:
+            raise StartupError(
+                f"nothing declares who may call {', '.join(routes)}:"
+                " add the dependency `Security(authenticate, scopes=[...])` or `Security(anonymous)` from dockyard.auth"
+            )
+        if methods := [*context.get(self._create_grpc_apis).find_undeclared()]:
+            raise StartupError(
+                f"nothing declares who may call {', '.join(methods)}:"
+                " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
+            )
+
+    def _create_grpc_apis(self, context: ServiceContext) -> GrpcApis:
+        return GrpcApis(self._servicers, context.settings, self.app.state.token_verifier)
 
     def _serve_dead_letters(self) -> None:
         admin = self.resource(lambda context: DeadLetterAdmin(context.database))

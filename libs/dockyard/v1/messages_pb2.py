@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64ockyard/v1/messages.proto\x12\x0b\x64ockyard.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x01\n\x0f\x44\x65\x66\x65rredMessage\x12\x12\n\nmessage_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63onsumer_group\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0c\n\x04type\x18\x04 \x01(\t\x12\x10\n\x08\x65vent_id\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x10\n\x08\x66\x61ilures\x18\x08 \x01(\x05\x12)\n\x05since\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0b\x61ge_seconds\x18\n \x01(\x01\"\xe5\x01\n\rMessageAction\x12\x11\n\taction_id\x18\x01 \x01(\t\x12\x13\n\x0b\x61\x63tion_type\x18\x02 \x01(\t\x12\x12\n\nmessage_id\x18\x03 \x01(\t\x12\x16\n\x0e\x63onsumer_group\x18\x04 \x01(\t\x12\x0f\n\x07subject\x18\x05 \x01(\t\x12\x0c\n\x04type\x18\x06 \x01(\t\x12\x10\n\x08operator\x18\x07 \x01(\t\x12\x15\n\rjustification\x18\x08 \x01(\t\x12\x10\n\x08\x65vidence\x18\t \x01(\t\x12&\n\x02\x61t\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"K\n\x13ListMessagesRequest\x12\r\n\x05state\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"_\n\x14ListMessagesResponse\x12.\n\x08messages\x18\x01 \x03(\x0b\x32\x1c.dockyard.v1.DeferredMessage\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"R\n\x13RetryMessageRequest\x12\x12\n\nmessage_id\x18\x01 \x01(\t\x12\x10\n\x08operator\x18\x02 \x01(\t\x12\x15\n\rjustification\x18\x03 \x01(\t\"B\n\x14RetryMessageResponse\x12*\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32\x1a.dockyard.v1.MessageAction\"c\n\x12SkipMessageRequest\x12\x12\n\nmessage_id\x18\x01 \x01(\t\x12\x10\n\x08operator\x18\x02 \x01(\t\x12\x15\n\rjustification\x18\x03 \x01(\t\x12\x10\n\x08\x65vidence\x18\x04 \x01(\t\"A\n\x13SkipMessageResponse\x12*\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32\x1a.dockyard.v1.MessageAction\"B\n\x19ListMessageActionsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"b\n\x1aListMessageActionsResponse\x12+\n\x07\x61\x63tions\x18\x01 \x03(\x0b\x32\x1a.dockyard.v1.MessageAction\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t2\xf3\x02\n\x0eMessageService\x12S\n\x0cListMessages\x12 .dockyard.v1.ListMessagesRequest\x1a!.dockyard.v1.ListMessagesResponse\x12S\n\x0cRetryMessage\x12 .dockyard.v1.RetryMessageRequest\x1a!.dockyard.v1.RetryMessageResponse\x12P\n\x0bSkipMessage\x12\x1f.dockyard.v1.SkipMessageRequest\x1a .dockyard.v1.SkipMessageResponse\x12\x65\n\x12ListMessageActions\x12&.dockyard.v1.ListMessageActionsRequest\x1a\'.dockyard.v1.ListMessageActionsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64ockyard/v1/messages.proto\x12\x0b\x64ockyard.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x01\n\x0f\x44\x65\x66\x65rredMessage\x12\x12\n\nmessage_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63onsumer_group\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0c\n\x04type\x18\x04 \x01(\t\x12\x10\n\x08\x65vent_id\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x10\n\x08\x66\x61ilures\x18\x08 \x01(\x05\x12)\n\x05since\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0b\x61ge_seconds\x18\n \x01(\x01\"\xe5\x01\n\rMessageAction\x12\x11\n\taction_id\x18\x01 \x01(\t\x12\x13\n\x0b\x61\x63tion_type\x18\x02 \x01(\t\x12\x12\n\nmessage_id\x18\x03 \x01(\t\x12\x16\n\x0e\x63onsumer_group\x18\x04 \x01(\t\x12\x0f\n\x07subject\x18\x05 \x01(\t\x12\x0c\n\x04type\x18\x06 \x01(\t\x12\x10\n\x08operator\x18\x07 \x01(\t\x12\x15\n\rjustification\x18\x08 \x01(\t\x12\x10\n\x08\x65vidence\x18\t \x01(\t\x12&\n\x02\x61t\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"K\n\x13ListMessagesRequest\x12\r\n\x05state\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"_\n\x14ListMessagesResponse\x12.\n\x08messages\x18\x01 \x03(\x0b\x32\x1c.dockyard.v1.DeferredMessage\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"@\n\x13RetryMessageRequest\x12\x12\n\nmessage_id\x18\x01 \x01(\t\x12\x15\n\rjustification\x18\x02 \x01(\t\"B\n\x14RetryMessageResponse\x12*\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32\x1a.dockyard.v1.MessageAction\"Q\n\x12SkipMessageRequest\x12\x12\n\nmessage_id\x18\x01 \x01(\t\x12\x15\n\rjustification\x18\x02 \x01(\t\x12\x10\n\x08\x65vidence\x18\x03 \x01(\t\"A\n\x13SkipMessageResponse\x12*\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32\x1a.dockyard.v1.MessageAction\"B\n\x19ListMessageActionsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"b\n\x1aListMessageActionsResponse\x12+\n\x07\x61\x63tions\x18\x01 \x03(\x0b\x32\x1a.dockyard.v1.MessageAction\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t2\xf3\x02\n\x0eMessageService\x12S\n\x0cListMessages\x12 .dockyard.v1.ListMessagesRequest\x1a!.dockyard.v1.ListMessagesResponse\x12S\n\x0cRetryMessage\x12 .dockyard.v1.RetryMessageRequest\x1a!.dockyard.v1.RetryMessageResponse\x12P\n\x0bSkipMessage\x12\x1f.dockyard.v1.SkipMessageRequest\x1a .dockyard.v1.SkipMessageResponse\x12\x65\n\x12ListMessageActions\x12&.dockyard.v1.ListMessageActionsRequest\x1a\'.dockyard.v1.ListMessageActionsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,17 +41,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTMESSAGESRESPONSE']._serialized_start=610
   _globals['_LISTMESSAGESRESPONSE']._serialized_end=705
   _globals['_RETRYMESSAGEREQUEST']._serialized_start=707
-  _globals['_RETRYMESSAGEREQUEST']._serialized_end=789
-  _globals['_RETRYMESSAGERESPONSE']._serialized_start=791
-  _globals['_RETRYMESSAGERESPONSE']._serialized_end=857
-  _globals['_SKIPMESSAGEREQUEST']._serialized_start=859
-  _globals['_SKIPMESSAGEREQUEST']._serialized_end=958
-  _globals['_SKIPMESSAGERESPONSE']._serialized_start=960
-  _globals['_SKIPMESSAGERESPONSE']._serialized_end=1025
-  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_start=1027
-  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_end=1093
-  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_start=1095
-  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_end=1193
-  _globals['_MESSAGESERVICE']._serialized_start=1196
-  _globals['_MESSAGESERVICE']._serialized_end=1567
+  _globals['_RETRYMESSAGEREQUEST']._serialized_end=771
+  _globals['_RETRYMESSAGERESPONSE']._serialized_start=773
+  _globals['_RETRYMESSAGERESPONSE']._serialized_end=839
+  _globals['_SKIPMESSAGEREQUEST']._serialized_start=841
+  _globals['_SKIPMESSAGEREQUEST']._serialized_end=922
+  _globals['_SKIPMESSAGERESPONSE']._serialized_start=924
+  _globals['_SKIPMESSAGERESPONSE']._serialized_end=989
+  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_start=991
+  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_end=1057
+  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_start=1059
+  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_end=1157
+  _globals['_MESSAGESERVICE']._serialized_start=1160
+  _globals['_MESSAGESERVICE']._serialized_end=1531
 # @@protoc_insertion_point(module_scope)

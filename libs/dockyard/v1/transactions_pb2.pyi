@@ -238,23 +238,20 @@ class RetryTransactionRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    OPERATOR_FIELD_NUMBER: _builtins.int
     JUSTIFICATION_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    operator: _builtins.str
     justification: _builtins.str
     def __init__(
         self,
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        operator: _builtins.str = ...,
         justification: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["idempotency_key", b"idempotency_key", "justification", b"justification", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -290,14 +287,12 @@ class SkipStepRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    OPERATOR_FIELD_NUMBER: _builtins.int
     JUSTIFICATION_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     EVIDENCE_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    operator: _builtins.str
     justification: _builtins.str
     step: _builtins.str
     """The step to skip. Empty means the blocked step."""
@@ -312,7 +307,6 @@ class SkipStepRequest(_message.Message):
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        operator: _builtins.str = ...,
         justification: _builtins.str = ...,
         step: _builtins.str = ...,
         evidence: _builtins.str = ...,
@@ -320,7 +314,7 @@ class SkipStepRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "force", b"force", "idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "step", b"step", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "force", b"force", "idempotency_key", b"idempotency_key", "justification", b"justification", "step", b"step", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -356,23 +350,20 @@ class CompensateTransactionRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    OPERATOR_FIELD_NUMBER: _builtins.int
     JUSTIFICATION_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    operator: _builtins.str
     justification: _builtins.str
     def __init__(
         self,
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        operator: _builtins.str = ...,
         justification: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["idempotency_key", b"idempotency_key", "justification", b"justification", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -408,13 +399,11 @@ class CloseTransactionRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    OPERATOR_FIELD_NUMBER: _builtins.int
     JUSTIFICATION_FIELD_NUMBER: _builtins.int
     EVIDENCE_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    operator: _builtins.str
     justification: _builtins.str
     evidence: _builtins.str
     """Evidence that no step is outstanding. Required if no coordinator tracks the steps. The request is rejected if a
@@ -427,14 +416,13 @@ class CloseTransactionRequest(_message.Message):
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        operator: _builtins.str = ...,
         justification: _builtins.str = ...,
         evidence: _builtins.str = ...,
         force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "force", b"force", "idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "force", b"force", "idempotency_key", b"idempotency_key", "justification", b"justification", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,7 @@ from sqlalchemy import text
 
 from dockyard.db.connection import Connection
 from dockyard.errors import IdempotencyKeyReusedError
+from dockyard.runtime.request_context import callers_key
 from dockyard.saga.admin.types import OperatorAction, OperatorActionType, OperatorRequest
 
 OPERATOR_ACTIONS_DDL = (
@@ -72,7 +73,7 @@ async def claim(connection: Connection, request: OperatorRequest, draft: Operato
     """
     if await _insert(connection, request, draft, rejected=False):
         return None
-    *columns, fingerprint = (await connection.execute(SELECT_BY_KEY, {"key": request.key})).one()
+    *columns, fingerprint = (await connection.execute(SELECT_BY_KEY, {"key": callers_key(request.key)})).one()
     if fingerprint != request.fingerprint:
         raise IdempotencyKeyReusedError("this Idempotency-Key was used with a different request; use a new key")
     return _to_action(columns)
@@ -101,7 +102,12 @@ async def list_newest(connection: Connection, transaction_id: str, before: str, 
 
 
 async def _insert(connection: Connection, request: OperatorRequest, action: OperatorAction, *, rejected: bool) -> int:
-    values = {**asdict(action), "key": request.key, "fingerprint": request.fingerprint, "rejected": rejected}
+    values = {
+        **asdict(action),
+        "key": callers_key(request.key),
+        "fingerprint": request.fingerprint,
+        "rejected": rejected,
+    }
     return await connection.count(INSERT, values)
 
 

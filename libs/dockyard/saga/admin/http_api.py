@@ -7,6 +7,8 @@ from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 from starlette.convertors import Convertor, register_url_convertor
 
+from dockyard.auth.identity import current_caller
+from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import PageToken, RequestBody, StrictJsonRoute
 from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX
@@ -20,7 +22,7 @@ from dockyard.saga.admin.types import (
     TransactionDetail,
     TransactionPage,
 )
-from dockyard.validation import JUSTIFICATION, KEYWORD, OPERATOR, TRANSACTION_ID
+from dockyard.validation import JUSTIFICATION, KEYWORD, TRANSACTION_ID
 
 TransactionId = Annotated[
     str,
@@ -58,9 +60,8 @@ register_url_convertor("transaction", _TransactionIdConvertor())
 
 
 class OperatorActionIn(RequestBody):
-    """The operator and the justification of an action, which go into the audit log."""
+    """The justification of an action, which goes into the audit log with the subject of the operator's token."""
 
-    operator: Annotated[str, OPERATOR, Field(description="The operator's name.", examples=["ada"])]
     justification: Annotated[str, JUSTIFICATION, Field(description="The reason.", examples=["The outage is over."])]
 
 
@@ -103,7 +104,7 @@ def transaction_router(admin: Callable[[], TransactionAdmin]) -> APIRouter:
 
 
 def _add_query_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin]) -> None:
-    @routes.get("")
+    @routes.get("", dependencies=READING_OPERATORS)
     async def list_transactions(
         state: StateFilter = "", page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
     ) -> TransactionPage:
@@ -111,48 +112,53 @@ def _add_query_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin]) 
         return await admin().list_transactions(state, page_size, page_token)
 
     # Must be registered before the next routes, which would match "actions" as a transaction id.
-    @routes.get("/actions")
+    @routes.get("/actions", dependencies=READING_OPERATORS)
     async def list_actions(
         transaction: TransactionFilter = "", page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
     ) -> OperatorActionPage:
         """List the audit log of operators' actions, including rejected ones, newest first."""
         return await admin().list_actions(transaction, page_size, page_token)
 
-    @routes.get("/{transaction_id:path}/timeline")
+    @routes.get("/{transaction_id:path}/timeline", dependencies=READING_OPERATORS)
     async def get_timeline(transaction_id: TransactionId) -> Timeline:
         """Return what the coordinator and the participants have done for a transaction, with its trace id."""
         return await admin().get_timeline(transaction_id)
 
-    @routes.get("/{transaction_id:transaction}")
+    @routes.get("/{transaction_id:transaction}", dependencies=READING_OPERATORS)
     async def get_transaction(transaction_id: TransactionId) -> TransactionDetail:
         """Return the state of a transaction, finished or not, with operators' latest actions on it."""
         return await admin().get_transaction(transaction_id)
 
 
 def _add_action_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin]) -> None:
-    @routes.post("/{transaction_id:path}/retry")
+    async def act(
+        key: str, action: OperatorActionType, transaction_id: str, body: OperatorActionIn
+    ) -> OperatorActionResult:
+        return await admin().act(OperatorRequest(key, action, transaction_id, current_caller().subject, **dict(body)))
+
+    @routes.post("/{transaction_id:path}/retry", dependencies=OPERATORS)
     async def retry_transaction(
         transaction_id: TransactionId, body: OperatorActionIn, key: IdempotencyKey
     ) -> OperatorActionResult:
         """Resume a transaction that is parked for an operator, by retrying the step that failed."""
-        return await admin().act(OperatorRequest(key, OperatorActionType.RETRY, transaction_id, **dict(body)))
+        return await act(key, OperatorActionType.RETRY, transaction_id, body)
 
-    @routes.post("/{transaction_id:path}/skip")
+    @routes.post("/{transaction_id:path}/skip", dependencies=OPERATORS)
     async def skip_step(transaction_id: TransactionId, body: SkipStepIn, key: IdempotencyKey) -> OperatorActionResult:
         """Skip a stuck step of a parked saga by marking it as done, or as compensated if the saga is compensating.
 
         The operator's evidence is checked against the participant's records, unless `force` is set.
         """
-        return await admin().act(OperatorRequest(key, OperatorActionType.SKIP, transaction_id, **dict(body)))
+        return await act(key, OperatorActionType.SKIP, transaction_id, body)
 
-    @routes.post("/{transaction_id:path}/compensate")
+    @routes.post("/{transaction_id:path}/compensate", dependencies=OPERATORS)
     async def compensate_transaction(
         transaction_id: TransactionId, body: OperatorActionIn, key: IdempotencyKey
     ) -> OperatorActionResult:
         """Abort a transaction that has not reached its pivot, and compensate the steps that it has executed."""
-        return await admin().act(OperatorRequest(key, OperatorActionType.COMPENSATE, transaction_id, **dict(body)))
+        return await act(key, OperatorActionType.COMPENSATE, transaction_id, body)
 
-    @routes.post("/{transaction_id:path}/close")
+    @routes.post("/{transaction_id:path}/close", dependencies=OPERATORS)
     async def close(
         transaction_id: TransactionId, body: CloseTransactionIn, key: IdempotencyKey
     ) -> OperatorActionResult:
@@ -160,4 +166,4 @@ def _add_action_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin])
 
         If other steps may be outstanding, returns 409 and lists them, unless `force` is set.
         """
-        return await admin().act(OperatorRequest(key, OperatorActionType.CLOSE, transaction_id, **dict(body)))
+        return await act(key, OperatorActionType.CLOSE, transaction_id, body)

@@ -36,7 +36,7 @@ from dockyard.saga.run import Failure, transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime, participants_of
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
-from dockyard.validation import IDEMPOTENCY_KEY, JUSTIFICATION, KEYWORD, OPERATOR, TRANSACTION_ID
+from dockyard.validation import IDEMPOTENCY_KEY, JUSTIFICATION, KEYWORD, TRANSACTION_ID
 
 # The values of the `state` filter. The empty one selects all unfinished transactions.
 STATE_FILTERS = ("", "running", "compensating", "parked")
@@ -277,7 +277,6 @@ async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, 
 def _validate(request: OperatorRequest) -> OperatorRequest:
     IDEMPOTENCY_KEY.check("idempotency_key", request.key)
     TRANSACTION_ID.check("transaction_id", request.transaction_id)
-    OPERATOR.check("operator", request.operator)
     JUSTIFICATION.check("justification", request.justification)
     if request.evidence or request.action_type is OperatorActionType.SKIP:
         JUSTIFICATION.check("evidence", request.evidence)

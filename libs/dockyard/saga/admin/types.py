@@ -61,7 +61,7 @@ class OperatorRequest:
         key: The request's idempotency key.
         action_type: The requested action.
         transaction_id: The transaction to act on.
-        operator: The operator's name, for the audit log.
+        operator: The subject of the operator's token, for the audit log.
         justification: The reason, for the audit log.
         step: The step to skip. Empty selects the step that is stuck.
         evidence: The operator's evidence that the step was done by hand, or that nothing is left to do.

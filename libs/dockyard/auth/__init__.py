@@ -1,0 +1,34 @@
+"""Authentication and authorisation with OAuth 2 bearer tokens (JWT), for REST and gRPC.
+
+Every route and gRPC method declares who may call it. A service with an undeclared one does not start.
+
+**REST.** Use FastAPI's `Security`. A request without a valid token gets 401, and one without the scopes 403::
+
+    @service.app.put("/hotels/{hotel_id}", dependencies=[Security(authenticate, scopes=["staff:hotels"])])
+    async def put_hotel(hotel_id: str, body: HotelIn) -> HotelIn: ...
+
+    @service.app.get("/trips")
+    async def list_trips(caller: Annotated[Caller, Security(authenticate)]) -> list[TripOut]: ...
+
+    @service.app.get("/hotels", dependencies=[Security(anonymous)])
+    async def list_hotels() -> list[HotelOut]: ...
+
+A dependency on any other FastAPI security scheme, such as `APIKeyHeader`, also counts as a declaration.
+
+**gRPC.** Decorate each method, and get the caller from `current_caller`. The decorators can be combined::
+
+    class TripServicer(trips_pb2_grpc.TripServiceServicer):
+        @allow_users("staff:trips")
+        @allow_services
+        async def GetTrip(self, request, context): ...
+
+**Ownership** is the application's decision: compare `Caller.subject` with the resource's owner, and raise
+`NotFoundError` if they differ. The framework ties idempotency keys, page tokens and rate limits to the caller.
+
+**Tokens** come from an OpenID Connect provider, named by the setting `AUTH_ISSUER`. Without one, `dockyard up` creates
+a development key, and `dockyard token NAME` signs tokens with it. See docs/authentication.md.
+"""
+
+import lazy_loader
+
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

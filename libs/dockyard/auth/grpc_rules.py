@@ -1,0 +1,87 @@
+"""The decorators with which a gRPC method declares who may call it."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, TypeVar
+
+from google.protobuf import descriptor_pool
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_RULE_ATTRIBUTE = "_dockyard_access_rule"
+
+
+@dataclass(frozen=True, slots=True)
+class AccessRule:
+    """Who may call a gRPC method. The default allows nobody.
+
+    Attributes:
+        anyone: Any client of the public or admin port, without a token.
+        user_scopes: Users with all of these scopes, or None for no user.
+        callers: The services in the setting `CALLERS`, on the internal port.
+        peers: The services in the setting `PEERS`, on the internal port.
+    """
+
+    anyone: bool = False
+    user_scopes: tuple[str, ...] | None = None
+    callers: bool = False
+    peers: bool = False
+
+    @property
+    def allows_clients(self) -> bool:
+        """Whether the method is served on the public or admin port."""
+        return self.anyone or self.user_scopes is not None
+
+    @property
+    def allows_services(self) -> bool:
+        """Whether the method is served on the internal port."""
+        return self.callers or self.peers
+
+
+def allow_users(*scopes: str) -> Callable[[F], F]:
+    """Allow users whose token grants all of the scopes to call a gRPC method. Without scopes, allow any user.
+
+    The client sends the metadata `authorization: Bearer TOKEN`. A call without a valid token fails with
+    UNAUTHENTICATED, and one without the scopes with PERMISSION_DENIED. A stream is checked when it opens.
+    """
+    if not all(isinstance(scope, str) for scope in scopes):
+        raise TypeError("`allow_users` takes scopes: write `@allow_users()` to allow any user")
+    return lambda method: _extend_rule(method, user_scopes=scopes)
+
+
+def allow_anyone(method: F) -> F:
+    """Allow any client to call a gRPC method, without a token."""
+    return _extend_rule(method, anyone=True)
+
+
+def allow_services(method: F) -> F:
+    """Allow the services that list this one in their `peers`, in `dockyard.toml`, to call a gRPC method.
+
+    They call it on the internal port, through `Service.grpc_client`, which sends their credential.
+    """
+    return _extend_rule(method, callers=True)
+
+
+def allow_peers(method: F) -> F:
+    """Allow the services whose address this one has, such as a coordinator's participants, to call a gRPC method."""
+    return _extend_rule(method, peers=True)
+
+
+def read_rules(service_name: str, servicer: object) -> Mapping[str, AccessRule]:
+    """Return the rule of each of a gRPC service's methods, by the name `package.Service/Method`."""
+    methods = descriptor_pool.Default().FindServiceByName(service_name).methods
+    return {f"{service_name}/{method.name}": _get_rule(getattr(servicer, method.name)) for method in methods}
+
+
+def find_undeclared_methods(rules: Mapping[str, AccessRule]) -> Iterator[str]:
+    """Yield the name of each method that allows nobody."""
+    return (name for name, rule in rules.items() if rule == AccessRule())
+
+
+def _get_rule(method: object) -> AccessRule:
+    return getattr(method, _RULE_ATTRIBUTE, AccessRule())
+
+
+def _extend_rule(method: F, **changes: Any) -> F:
+    setattr(method, _RULE_ATTRIBUTE, replace(_get_rule(method), **changes))
+    return method

@@ -1,0 +1,25 @@
+"""Access to the caller of the current request, and the scopes of the framework's admin API."""
+
+from dockyard.errors import UnauthenticatedError
+from dockyard.runtime.caller import Caller
+from dockyard.runtime.request_context import current_request
+
+__all__ = ["OPERATOR", "OPERATOR_READ", "Caller", "current_caller"]
+
+OPERATOR = "operator"
+"""The scope of the whole admin API, including actions that change a transaction."""
+OPERATOR_READ = "operator:read"
+"""The scope of the admin API's queries."""
+
+
+def current_caller() -> Caller:
+    """Return the caller of the route or gRPC method that is running.
+
+    Handlers of commands, actions and events run outside the request. Pass them the subject in their input.
+
+    Raises:
+        UnauthenticatedError: If the route or method allows anonymous calls, or no request is being handled.
+    """
+    if (caller := current_request().caller) is None:
+        raise UnauthenticatedError("this operation needs an authenticated caller")
+    return caller

@@ -1,0 +1,131 @@
+"""The signing keys of an OpenID Connect issuer, fetched from its JSON Web Key Set (JWKS, RFC 7517)."""
+
+import asyncio
+import json
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+import httpx
+from joserfc.errors import JoseError
+from joserfc.jwk import Key, import_key
+
+from dockyard.errors import UnavailableError
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.single_flight import SingleFlight
+from dockyard.runtime.url_validation import is_secure_url
+from dockyard.telemetry.logs import get_logger
+
+DISCOVERY_PATH = "/.well-known/openid-configuration"
+FETCH_TIMEOUT_SECONDS = 5.0
+# A key that the issuer has withdrawn is accepted for at most this long, while the issuer is reachable.
+REFRESH_INTERVAL_SECONDS = 300.0
+DOCUMENT_BYTES_MAX = 1024 * 1024
+
+log = get_logger(__name__)
+
+
+class IssuerKeys:
+    """A cache of an issuer's keys that is refreshed periodically, and when a token names an unknown key.
+
+    One fetch runs at a time, and starts at least a cooldown after the previous one, so forged tokens cannot flood the
+    issuer. A key that is published one cooldown before its first use is therefore always found. A failed fetch keeps
+    the last good set.
+
+    Args:
+        http: The client for the issuer.
+        issuer: The issuer's URL.
+        jwks_url: The URL of the key set. If empty, it is read from the issuer's discovery document.
+        cooldown_seconds: The minimum time between the starts of two fetches.
+        clock: The source of time.
+    """
+
+    def __init__(
+        self, http: httpx.AsyncClient, issuer: str, jwks_url: str, cooldown_seconds: float, clock: Clock
+    ) -> None:
+        self._http = http
+        self._issuer = issuer
+        self._jwks_url = jwks_url
+        self._cooldown_seconds = cooldown_seconds
+        self._clock = clock
+        self._keys: Mapping[str, Key] = {}
+        self._fetches: SingleFlight[None] = SingleFlight("issuer keys")
+        self._started_at = -math.inf
+        self._has_failed = False
+
+    async def get(self, key_id: str) -> Key | None:
+        """Return a key by its id, or None if the issuer does not publish it.
+
+        Raises:
+            UnavailableError: If the key is unknown and the last fetch failed.
+        """
+        # The first round may only join a fetch that began before the key was published.
+        for _ in range(2):
+            if key_id not in self._keys:
+                await self._fetches.run(None, self._fetch_if_due)
+        if key_id not in self._keys and self._has_failed:
+            raise UnavailableError(
+                "the token's key is unknown, and the issuer is unavailable",
+                code="issuer-unavailable",
+                retry_after_seconds=self._cooldown_seconds,
+            )
+        return self._keys.get(key_id)
+
+    async def run(self) -> None:
+        """Fetch the keys now and then periodically, until cancelled."""
+        while True:
+            await self._fetches.run(None, self._fetch_if_due)
+            await self._clock.sleep(self._cooldown_seconds if self._has_failed else REFRESH_INTERVAL_SECONDS)
+
+    async def drain(self) -> None:
+        """Wait for the fetch in flight, if there is one."""
+        await self._fetches.drain()
+
+    async def _fetch_if_due(self) -> None:
+        now = self._clock.monotonic()
+        if now - self._started_at < self._cooldown_seconds:
+            return
+        self._started_at = now
+        try:
+            async with asyncio.timeout(FETCH_TIMEOUT_SECONDS):
+                self._keys = _parse_key_set(await self._get_json(self._jwks_url or await self._discover()))
+        except (httpx.HTTPError, httpx.InvalidURL, TimeoutError, ValueError) as error:
+            self._has_failed = True
+            log.warning("could not fetch the issuer's keys", extra={"issuer": self._issuer, "error": repr(error)})
+        else:
+            self._has_failed = False
+
+    async def _discover(self) -> str:
+        """Return the URL of the key set (OpenID Connect Discovery 1.0, section 4)."""
+        document = await self._get_json(self._issuer.rstrip("/") + DISCOVERY_PATH)
+        if document.get("issuer") != self._issuer:
+            raise ValueError(f"AUTH_ISSUER must be exactly {document.get('issuer')}, as the discovery document says")
+        url = document.get("jwks_uri")
+        if not isinstance(url, str) or not is_secure_url(url):
+            raise ValueError("the discovery document has no https `jwks_uri`")
+        return url
+
+    async def _get_json(self, url: str) -> Mapping[str, Any]:
+        body = bytearray()
+        async with self._http.stream("GET", url) as response:
+            async for chunk in response.raise_for_status().aiter_bytes():
+                body += chunk
+                if len(body) > DOCUMENT_BYTES_MAX:
+                    raise ValueError(f"{url} is larger than {DOCUMENT_BYTES_MAX} bytes")
+        if isinstance(document := json.loads(body), dict):
+            return document
+        raise ValueError(f"{url} is not a JSON object")
+
+
+def _parse_key_set(document: Mapping[str, Any]) -> Mapping[str, Key]:
+    """Return the public signing keys by id. Other keys are ignored, as RFC 7517 section 5 recommends."""
+    keys: dict[str, Key] = {}
+    entries = document.get("keys")
+    for entry in entries if isinstance(entries, list) else ():
+        if isinstance(entry, dict) and entry.get("use", "sig") == "sig" and entry.get("kty") != "oct":
+            with suppress(JoseError, KeyError, TypeError, ValueError):
+                keys[entry["kid"]] = import_key(entry)
+    if not keys:
+        raise ValueError("the key set has no public signing key with a `kid`")
+    return keys

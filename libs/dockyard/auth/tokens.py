@@ -1,0 +1,184 @@
+"""Verification of JWT access tokens, following RFC 8725 and RFC 9068. See ADR 45."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+from joserfc import jws, jwt
+from joserfc.errors import ClaimError, ExpiredTokenError, JoseError
+from joserfc.jwk import ECKey, Key
+
+from dockyard.auth import development
+from dockyard.auth.issuer_keys import IssuerKeys
+from dockyard.errors import StartupError, UnauthenticatedError
+from dockyard.runtime.background_tasks import BackgroundTask
+from dockyard.runtime.caller import Caller
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.outbound_proxy import proxy_for
+from dockyard.runtime.settings import ServiceSettings, split_list
+from dockyard.validation import SUBJECT
+
+# The tolerated difference between the clocks of the issuer and the service.
+LEEWAY_SECONDS = 30
+INVALID_TOKEN = "invalid-token"
+
+# Returns the issuer's key with an id, or None.
+FindKey = Callable[[str], Awaitable[Key | None]]
+
+
+@dataclass(frozen=True, slots=True)
+class TokenPolicy:
+    """What a token must contain. The `AUTH_*` settings of the same names describe the attributes."""
+
+    issuer: str
+    audience: str
+    algorithms: Collection[str]
+    token_types: Collection[str]
+    subject_claim: str = "sub"
+    scope_claim: str = "scope"
+
+
+DEVELOPMENT_POLICY = TokenPolicy(
+    development.ISSUER, development.AUDIENCE, [development.ALGORITHM], [development.TOKEN_TYPE]
+)
+
+
+class TokenVerifier:
+    """A verifier of one issuer's access tokens. Its error messages never contain a part of the token."""
+
+    def __init__(self, policy: TokenPolicy, find_key: FindKey, clock: Clock) -> None:
+        self._policy = policy
+        self._find_key = find_key
+        self._token_types = {_normalise_type(name) for name in policy.token_types}
+        # Providers add headers of their own. Unknown headers that are marked as critical are still rejected.
+        self._registry = jws.JWSRegistry(algorithms=policy.algorithms, strict_check_header=False)
+        self._claims = jwt.JWTClaimsRegistry(
+            now=lambda: clock.unix_ms() // 1000,
+            leeway=LEEWAY_SECONDS,
+            iss={"essential": True, "value": policy.issuer},
+            aud={"essential": True, "value": policy.audience},
+            exp={"essential": True},
+        )
+
+    async def verify(self, token: str) -> Caller:
+        """Return the user that a token identifies.
+
+        Raises:
+            UnauthenticatedError: If the token is invalid.
+            UnavailableError: If its key is unknown and the issuer is unavailable.
+        """
+        key = await self._find_key(self._check_header(token))
+        if key is None:
+            raise _invalid("was signed with an unknown key")
+        with _rejecting("has an invalid signature"):
+            claims = jwt.decode(token, key, registry=self._registry).claims
+            self._claims.validate(claims)
+        subject = _find_claim(claims, self._policy.subject_claim)
+        if not isinstance(subject, str) or not SUBJECT.is_valid(subject):
+            raise _invalid(f"has no valid subject in the claim `{self._policy.subject_claim}`")
+        return Caller(subject, _parse_scopes(_find_claim(claims, self._policy.scope_claim)))
+
+    def _check_header(self, token: str) -> str:
+        """Check the algorithm and the type before any key is fetched, and return the key's id."""
+        with _rejecting("is not a JWT"):
+            header = dict(jws.extract_compact(token.encode(), registry=self._registry).headers())
+        if str(header.get("alg")) not in self._policy.algorithms:
+            raise _invalid(f"must be signed with one of {', '.join(self._policy.algorithms)}")
+        if _normalise_type(str(header.get("typ"))) not in self._token_types:
+            raise _invalid(f"must have the `typ` {' or '.join(self._policy.token_types)}")
+        return str(header.get("kid"))
+
+
+def parse_bearer(headers: Sequence[str]) -> str:
+    """Return the token in a request's `Authorization` headers (RFC 6750 section 2.1).
+
+    Raises:
+        UnauthenticatedError: Unless there is exactly one such header, with a bearer token.
+    """
+    scheme, _, token = headers[0].partition(" ") if len(headers) == 1 else ("", "", "")
+    if scheme.lower() != "bearer" or not token.strip():
+        raise UnauthenticatedError("this operation needs one header `Authorization: Bearer TOKEN`")
+    return token.strip()
+
+
+@asynccontextmanager
+async def open_verifier(
+    settings: ServiceSettings, clock: Clock, add_task: Callable[[BackgroundTask], None]
+) -> AsyncIterator[TokenVerifier]:
+    """Create the verifier for a service's issuer, or for its development key.
+
+    Raises:
+        StartupError: If the settings have neither, or the development key is invalid.
+    """
+    if not settings.auth_issuer:
+        yield _create_development_verifier(settings.auth_development_key, clock)
+        return
+    policy = TokenPolicy(
+        settings.auth_issuer,
+        settings.auth_audience,
+        split_list(settings.auth_algorithms),
+        split_list(settings.auth_token_types),
+        settings.auth_subject_claim,
+        settings.auth_scope_claim,
+    )
+    transport = httpx.AsyncHTTPTransport(proxy=proxy_for(settings.auth_jwks_url or policy.issuer))
+    async with httpx.AsyncClient(transport=transport, trust_env=False) as http:
+        keys = IssuerKeys(http, policy.issuer, settings.auth_jwks_url, settings.auth_keys_cooldown_seconds, clock)
+        add_task(keys.run)
+        try:
+            yield TokenVerifier(policy, keys.get, clock)
+        finally:
+            await keys.drain()
+
+
+def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:
+    if not public_key:
+        raise StartupError("set AUTH_ISSUER to the URL of your identity provider; see docs/authentication.md")
+    try:
+        key = ECKey.import_key(public_key)
+    except (JoseError, ValueError):
+        raise StartupError("AUTH_DEVELOPMENT_KEY is not an elliptic-curve key in PEM format") from None
+    keys = {key.thumbprint(): key}
+
+    async def find_key(key_id: str) -> Key | None:
+        return keys.get(key_id)
+
+    return TokenVerifier(DEVELOPMENT_POLICY, find_key, clock)
+
+
+@contextmanager
+def _rejecting(problem: str) -> Iterator[None]:
+    """Convert joserfc's errors, whose messages may quote the token, to `UnauthenticatedError`."""
+    try:
+        yield
+    except ExpiredTokenError:
+        raise _invalid("has expired") from None
+    except ClaimError as error:
+        raise _invalid(f"has a missing or wrong `{error.claim}` claim") from None
+    except (JoseError, ValueError, TypeError, RecursionError):
+        raise _invalid(problem) from None
+
+
+def _invalid(problem: str) -> UnauthenticatedError:
+    return UnauthenticatedError(f"the token {problem}", code=INVALID_TOKEN)
+
+
+def _normalise_type(token_type: str) -> str:
+    return token_type.lower().removeprefix("application/")
+
+
+def _find_claim(claims: Mapping[str, Any], name: str) -> Any:
+    """Return a claim by its name, or else by a path such as `realm_access.roles`. Return None if it is missing."""
+    if name in claims:
+        return claims[name]
+    first, _, rest = name.partition(".")
+    nested = claims.get(first)
+    return _find_claim(nested, rest) if isinstance(nested, dict) else None
+
+
+def _parse_scopes(claim: object) -> frozenset[str]:
+    if isinstance(claim, str):
+        return frozenset(claim.split())
+    return frozenset(item for item in claim if isinstance(item, str)) if isinstance(claim, list) else frozenset()

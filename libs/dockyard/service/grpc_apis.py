@@ -1,0 +1,70 @@
+"""A service's gRPC servicers, and their distribution over the public, admin and internal ports."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from dockyard.auth.grpc_guards import authorise_client, authorise_service
+from dockyard.auth.grpc_rules import find_undeclared_methods, read_rules
+from dockyard.auth.tokens import TokenVerifier
+from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Authoriser, ServerWithHealth, create_server
+from dockyard.runtime.request_context import Priority
+from dockyard.runtime.settings import ServiceSettings
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredServicer:
+    """The arguments of `Service.add_servicer`."""
+
+    name: str
+    create: Callable[[], Any]
+    register: Callable[[Any, Any], None]
+    is_admin: bool
+
+
+class GrpcApis:
+    """The servicers of one run. A port serves those that have a method for its kind of caller."""
+
+    def __init__(
+        self, declared: Sequence[DeclaredServicer], settings: ServiceSettings, verifier: TokenVerifier
+    ) -> None:
+        self._settings = settings
+        self._verifier = verifier
+        self._servicers = {item: item.create() for item in declared}
+        self._rules = {item: read_rules(item.name, servicer) for item, servicer in self._servicers.items()}
+        self._all_rules = {name: rule for rules in self._rules.values() for name, rule in rules.items()}
+
+    def find_undeclared(self) -> Iterator[str]:
+        """Yield the name of each method that does not declare who may call it."""
+        return find_undeclared_methods(self._all_rules)
+
+    def create_client_server(self, *, admin: bool) -> ServerWithHealth:
+        """Create the server of the public or the admin port, which authenticates users."""
+        served = [
+            item
+            for item, rules in self._rules.items()
+            if item.is_admin is admin and any(rule.allows_clients for rule in rules.values())
+        ]
+        authorise = partial(authorise_client, self._all_rules, self._verifier)
+        return self._create_server(served, authorise, Priority.CRITICAL if admin else Priority.NORMAL)
+
+    def create_internal_server(self) -> ServerWithHealth:
+        """Create the server of the internal port, which authenticates other services."""
+        served = [item for item, rules in self._rules.items() if any(rule.allows_services for rule in rules.values())]
+        authorise = partial(authorise_service, self._all_rules, self._settings)
+        return self._create_server(served, authorise, Priority.NORMAL, BATCH_REQUEST_BYTES_MAX)
+
+    def _create_server(
+        self,
+        served: Sequence[DeclaredServicer],
+        authorise: Authoriser,
+        priority: Priority,
+        request_bytes_max: int = REQUEST_BYTES_MAX,
+    ) -> ServerWithHealth:
+        def register_all(server: Any) -> None:
+            for item in served:
+                item.register(self._servicers[item], server)
+
+        names, options = [item.name for item in served], self._settings.grpc_connection_options
+        return create_server(names, register_all, authorise, options, priority, request_bytes_max)
