@@ -7,9 +7,11 @@ from typing import Any
 
 import httpx
 
+from dockyard.auth import OPERATOR
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
+from shop.scopes import STAFF
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PRODUCTS = {"lamp": 4900, "rope": 250, "buoy": 15_000}
@@ -23,16 +25,39 @@ def fresh_key(prefix: str = "test") -> str:
     return f"{prefix}-{secrets.token_hex(8)}"
 
 
+def psp_headers(platform: LocalPlatform) -> dict[str, str]:
+    """Return the header with which the payment service calls the payment provider."""
+    return {"X-API-Key": platform.environment("psp")["DOCKYARD_PSP_API_KEY"]}
+
+
+def full_access_headers(platform: LocalPlatform, service: str) -> dict[str, str]:
+    """Return the headers that allow every request to a service's public and admin API, as the user ada."""
+    return platform.auth_headers("ada", STAFF, OPERATOR) | (psp_headers(platform) if service == "psp" else {})
+
+
 @dataclass(slots=True)
 class PlatformClient:
-    """An HTTP client that seeds a local platform, places orders on it and calls its services."""
+    """An HTTP client that seeds a local platform, places orders on it and calls its services.
+
+    `place` signs in as a customer without scopes. `get` and `post` sign in as ada with every scope, unless they are
+    given other credentials: `shop.get("order", path, **shop.user("grace"))`, or `authorization=""` for none.
+    `client` sends no credentials.
+    """
 
     platform: LocalPlatform
     client: httpx.Client
+    _users: dict[tuple[str, ...], dict[str, str]]
 
     def __init__(self, platform: LocalPlatform) -> None:
         self.platform = platform
         self.client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False)
+        self._users = {}
+
+    def user(self, subject: str, *scopes: str) -> dict[str, str]:
+        """Return the `authorization` header of a user."""
+        if (subject, *scopes) not in self._users:
+            self._users[subject, *scopes] = self.platform.auth_headers(subject, *scopes)
+        return self._users[subject, *scopes]
 
     def open(self) -> None:
         """Create the products and a carrier, and wait until the order service has received the prices.
@@ -60,10 +85,10 @@ class PlatformClient:
         return self.platform.processes[service].url + path
 
     def get(self, service: str, path: str, **headers: str) -> httpx.Response:
-        return self.client.get(self.url(service, path), headers=_headers(headers))
+        return self.client.get(self.url(service, path), headers=self._headers(service, headers))
 
     def post(self, service: str, path: str, body: Any = None, *, key: str = "", **headers: str) -> httpx.Response:
-        all_headers = {"Idempotency-Key": key or fresh_key(), **_headers(headers)}
+        all_headers = {"Idempotency-Key": key or fresh_key(), **self._headers(service, headers)}
         return self.client.post(self.url(service, path), json=body, headers=all_headers)
 
     def place(
@@ -78,7 +103,8 @@ class PlatformClient:
         wait: int = 20,
         **headers: str,
     ) -> httpx.Response:
-        body = self.body(lines=lines, card=card, ship_to=ship_to, customer=customer, coordination=coordination)
+        body = self.body(lines=lines, card=card, ship_to=ship_to, coordination=coordination)
+        headers = self.user(customer) | headers
         return self.post("order", "/v1/orders", body, key=key, prefer=f"wait={wait}" if wait else "", **headers)
 
     def body(
@@ -87,11 +113,9 @@ class PlatformClient:
         lines: Mapping[str, int] | None = None,
         card: str = "tok_ok",
         ship_to: Mapping[str, str] | None = None,
-        customer: str = "ada",
         coordination: str = "orchestrated",
     ) -> dict[str, Any]:
         return {
-            "customer_id": customer,
             "coordination": coordination,
             "lines": [{"sku": sku, "quantity": quantity} for sku, quantity in (lines or {"lamp": 2}).items()],
             "card_token": card,
@@ -111,6 +135,7 @@ class PlatformClient:
         )
         return order
 
-
-def _headers(headers: Mapping[str, str]) -> dict[str, str]:
-    return {name.replace("_", "-"): value for name, value in headers.items() if value}
+    def _headers(self, service: str, headers: Mapping[str, str]) -> dict[str, str]:
+        credentials = psp_headers(self.platform) if service == "psp" else self.user("ada", STAFF, OPERATOR)
+        named = {name.replace("_", "-").lower(): value for name, value in {**credentials, **headers}.items()}
+        return {name: value for name, value in named.items() if value}
