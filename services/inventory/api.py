@@ -2,9 +2,10 @@
 
 from typing import Annotated
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Query, Security
 from pydantic import Field
 
+from dockyard.auth import authenticate
 from dockyard.http import IdempotencyKey, PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.validation import TRANSACTION_ID
 from inventory import products
@@ -14,6 +15,7 @@ from shop.fields import ID, TEXT, Currency, Sku
 from shop.inventory.v1.inventory_pb2 import DeductStock
 from shop.kernel.v1.kernel_pb2 import Line
 from shop.money import Money
+from shop.scopes import CATALOGUE
 
 # A request with 1,000 products has about 150 KiB.
 PRODUCTS_BODY_BYTES_MAX = 256 * 1024
@@ -24,7 +26,12 @@ TransactionId = Annotated[
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 
-router = APIRouter(prefix="/v1", tags=["inventory"], route_class=StrictJsonRoute)
+router = APIRouter(
+    prefix="/v1",
+    tags=["inventory"],
+    route_class=StrictJsonRoute,
+    dependencies=[Security(authenticate, scopes=[CATALOGUE])],
+)
 
 
 class MoneyIn(RequestBody):
@@ -70,7 +77,7 @@ class DeductionIn(RequestBody):
 
     transaction_id: TransactionId | None = Field(
         default=None,
-        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
         examples=["example-1"],
     )
     lines: list[DeductionLineIn] = Field(
@@ -163,14 +170,15 @@ async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementO
     request = DeductStock(lines=[Line(sku=line.sku, quantity=line.quantity) for line in body.lines])
     deducted = await deduction(request, transaction_id=body.transaction_id, key=key)
     lines = DeductionLineOut.from_objects(deducted.lines)
-    return StockMovementOut(transaction_id=body.transaction_id or f"key:{key}", lines=lines)
+    return StockMovementOut(transaction_id=body.transaction_id or deduction.transaction_id_for(key), lines=lines)
 
 
 @router.post("/deductions/{transaction_id:path}/restock")
 async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> StockMovementOut:
     """Return the units that a transaction deducted to stock.
 
-    If the transaction has not deducted anything yet, a later deduction for it is rejected.
+    If the transaction has not deducted anything yet, a later deduction for it is rejected. An order's
+    deduction cannot be reversed here: cancel the order instead.
     """
     returned = await deduction.undo(transaction_id, key=key)
     lines = DeductionLineOut.from_objects(returned.lines if returned else [])

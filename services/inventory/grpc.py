@@ -4,6 +4,7 @@ from typing import Any
 
 import grpc
 
+from dockyard.auth import allow_services, allow_users
 from dockyard.grpc import to_message
 from dockyard.http import resolve_page_size
 from dockyard.validation import IDEMPOTENCY_KEY
@@ -13,11 +14,13 @@ from inventory.domain import Delivery, NewProduct, NewProducts
 from shop.inventory.v1 import inventory_pb2 as messages
 from shop.inventory.v1.inventory_pb2_grpc import InventoryServiceServicer
 from shop.money import Money
+from shop.scopes import CATALOGUE
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class InventoryServicer(InventoryServiceServicer):
+    @allow_users(CATALOGUE)
     async def CreateProducts(
         self, request: messages.CreateProductsRequest, context: Context
     ) -> messages.CreateProductsResponse:
@@ -26,9 +29,12 @@ class InventoryServicer(InventoryServiceServicer):
         await products.create_products(new_products, key=key)
         return to_message(messages.CreateProductsResponse, products=await products.get_products(new_products.skus))
 
+    @allow_users(CATALOGUE)
     async def GetProduct(self, request: messages.GetProductRequest, context: Context) -> messages.GetProductResponse:
         return to_message(messages.GetProductResponse, product=await products.get_product(request.sku))
 
+    @allow_users(CATALOGUE)
+    @allow_services
     async def ListProducts(
         self, request: messages.ListProductsRequest, context: Context
     ) -> messages.ListProductsResponse:
@@ -38,6 +44,7 @@ class InventoryServicer(InventoryServiceServicer):
         page, next_page_token = await products.list_products(request.page_token, page_size)
         return to_message(messages.ListProductsResponse, products=page, next_page_token=next_page_token)
 
+    @allow_users(CATALOGUE)
     async def ReceiveStock(
         self, request: messages.ReceiveStockRequest, context: Context
     ) -> messages.ReceiveStockResponse:
@@ -45,10 +52,12 @@ class InventoryServicer(InventoryServiceServicer):
         await products.receive_stock(Delivery(request.sku, request.quantity), key=key)
         return to_message(messages.ReceiveStockResponse, product=await products.get_product(request.sku))
 
+    @allow_users(CATALOGUE)
     async def DeductStock(self, request: messages.DeductStockRequest, context: Context) -> messages.DeductStockResponse:
         deducted = await deduct_stock(messages.DeductStock(lines=request.lines), transaction_id=request.transaction_id)
         return messages.DeductStockResponse(deducted=deducted)
 
+    @allow_users(CATALOGUE)
     async def Restock(self, request: messages.RestockRequest, context: Context) -> messages.RestockResponse:
         returned = await deduct_stock.undo(request.transaction_id)
         return messages.RestockResponse(restocked=messages.Restocked(lines=returned.lines if returned else []))

@@ -1,13 +1,17 @@
-"""The public REST API: placing, reading and cancelling orders, and reading products."""
+"""The public REST API: placing, reading and cancelling orders, and reading products.
+
+Any user may call the order routes. `order.ownership` decides which orders they find.
+"""
 
 import json
 from datetime import datetime
 from typing import Annotated
 
 import msgspec
-from fastapi import APIRouter, Depends, Header, Query, Request, Response
+from fastapi import APIRouter, Depends, Header, Query, Request, Response, Security
 from pydantic import Field
 
+from dockyard.auth import anonymous, authenticate
 from dockyard.eventsourcing import parse_position
 from dockyard.http import (
     PAGE_SIZE,
@@ -36,8 +40,8 @@ from order.schemas import (
     OrderTimelineOut,
     ProductAvailabilityOut,
 )
-from order.service import orders
-from shop.fields import ID, Sku
+from shop.customers import current_customer_id
+from shop.fields import CUSTOMER_ID, ID, Sku
 
 POSITION_HEADER, AFTER_HEADER = "Dockyard-Position", "Dockyard-After"
 
@@ -55,7 +59,7 @@ PreferHeader = Annotated[
         alias="Prefer", description="`wait=N` waits up to N seconds for the result (RFC 7240).", examples=["wait=10"]
     ),
 ]
-CustomerFilter = Annotated[str, ID.optional]
+CustomerFilter = Annotated[str, CUSTOMER_ID.optional]
 AfterPositionHeader = Annotated[
     str,
     Header(
@@ -94,30 +98,22 @@ CANCEL_RESPONSES = document_responses(202, 200, model=OrderOut, headers=[POSITIO
 DEFAULT_CANCEL_BODY = CancelOrderIn()
 NORMAL, SHEDDABLE = Depends(priority(Priority.NORMAL)), Depends(priority(Priority.SHEDDABLE))
 
-router = APIRouter(prefix="/v1", route_class=StrictJsonRoute, tags=["orders"])
-product_router = APIRouter(prefix="/v1", route_class=StrictJsonRoute, tags=["products"])
-
-
-async def customer_id(order: OrderIn) -> str:
-    """Return the key of the rate limit on new orders."""
-    return order.customer_id
-
-
-@router.post(
-    "/orders",
-    status_code=202,
-    responses=PLACE_RESPONSES,
-    dependencies=[Depends(rate_limit(order_rate, key=customer_id))],
+router = APIRouter(prefix="/v1", route_class=StrictJsonRoute, tags=["orders"], dependencies=[Security(authenticate)])
+product_router = APIRouter(
+    prefix="/v1", route_class=StrictJsonRoute, tags=["products"], dependencies=[Security(anonymous)]
 )
+
+
+@router.post("/orders", status_code=202, responses=PLACE_RESPONSES, dependencies=[Depends(rate_limit(order_rate))])
 async def place_order(
     request: Request, response: Response, order: OrderIn, key: IdempotencyKey, prefer: PreferHeader = ""
 ) -> OrderOut:
-    """Place an order.
+    """Place an order. The customer is the subject of the access token.
 
     Returns 202 once the order is stored; the checkout continues in the background. With `Prefer: wait=N`, waits up
     to N seconds and returns 201 if the checkout has finished. Check `status`: the order may have been rejected.
     """
-    order_request = msgspec.convert(order, OrderRequest, from_attributes=True)
+    order_request = msgspec.convert({**order.model_dump(), "customer_id": current_customer_id()}, OrderRequest)
     placed = await handlers.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
     response.status_code = 201 if placed.is_decided else 202
     return _respond_to_write(request, response, placed)
@@ -170,7 +166,10 @@ async def list_orders(
     page_token: PageToken = "",
     after: AfterPositionHeader = "",
 ) -> OrderPageOut:
-    """List orders, newest first, optionally for one customer."""
+    """List the caller's orders, newest first.
+
+    With the scope `staff:orders`, list the orders of all customers, or of the one in `customer`.
+    """
     page, position = await read_model.list_orders(customer, page_size, page_token, parse_position(after))
     response.headers[POSITION_HEADER] = str(position)
     return page
@@ -179,7 +178,7 @@ async def list_orders(
 @router.get("/orders/{order_id}/history", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
 async def get_order_history(order_id: OrderId, response: Response) -> OrderHistoryOut:
     """Return all events of an order, oldest first."""
-    history = await orders.history(order_id)
+    history = await read_model.get_history(order_id)
     events = [
         OrderEventOut(
             version=event.version, type=event.type, data=json.loads(event.json), recorded_at=event.recorded_at
@@ -215,12 +214,12 @@ async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
 
 async def _get_as_of(order_id: str, as_of: str) -> Order:
     if as_of.isascii() and as_of.isdecimal():
-        return await orders.get(order_id, version=validate_version(int(as_of)))
+        return await read_model.get_past_order(order_id, version=validate_version(int(as_of)))
     try:
         time = datetime.fromisoformat(as_of)
     except ValueError:
         raise invalid_fields_error({"as_of": "must be a version or an ISO 8601 timestamp"}) from None
-    return await orders.get(order_id, time=validate_timestamp(time))
+    return await read_model.get_past_order(order_id, time=validate_timestamp(time))
 
 
 def _respond_to_write(request: Request, response: Response, order: Order) -> OrderOut:

@@ -15,7 +15,7 @@ from typing import Any, get_args
 import msgspec
 
 from dockyard import Aggregate, ConflictError, InvalidRequestError, RejectedError, event
-from shop.fields import ID
+from shop.fields import CUSTOMER_ID, ID
 from shop.money import MINOR_UNITS_MAX, Money, total
 
 ORDER_ID_PREFIX = "ord"
@@ -78,7 +78,7 @@ class OrderRequest(msgspec.Struct, frozen=True):
             raise InvalidRequestError("an order must have at least one line")
         if len(self.lines) > LINES_MAX:
             raise InvalidRequestError(f"an order must have at most {LINES_MAX} lines, not {len(self.lines)}")
-        ID.check("customer_id", self.customer_id)
+        CUSTOMER_ID.check("customer_id", self.customer_id)
         for line in self.lines:
             ID.check("sku", line.sku)
             if not 1 <= line.quantity <= QUANTITY_MAX:

@@ -5,6 +5,7 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from dockyard.auth import allow_anyone, allow_users, current_caller
 from dockyard.eventsourcing import parse_position
 from dockyard.grpc import to_message
 from dockyard.http import resolve_page_size
@@ -14,7 +15,8 @@ from order.admission import order_rate
 from order.availability import availability
 from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest
 from order.schemas import DEFAULT_CANCEL_REASON
-from order.service import orders, service
+from order.service import service
+from shop.customers import current_customer_id
 from shop.fields import ADDRESS_FIELDS, ID
 from shop.order.v1 import order_pb2, order_pb2_grpc, products_pb2, products_pb2_grpc
 
@@ -22,47 +24,53 @@ WAIT_SECONDS_MAX = 60
 
 
 class OrderServicer(order_pb2_grpc.OrderServiceServicer):
+    @allow_users()
     async def PlaceOrder(self, request: order_pb2.PlaceOrderRequest, context: Any) -> order_pb2.PlaceOrderResponse:
         address = {name: rule.check(name, getattr(request.ship_to, name)) for name, rule in ADDRESS_FIELDS.items()}
         lines = tuple(OrderLine(line.sku, line.quantity) for line in request.lines)
         order_request = OrderRequest(
-            request.customer_id, lines, Address(**address), request.coordination or ORCHESTRATED
+            current_customer_id(), lines, Address(**address), request.coordination or ORCHESTRATED
         )
         card_token, (key, wait_seconds) = ID.check("card_token", request.card_token), _write_options(request)
-        await service.check_rate_limit(order_rate(), request.customer_id)
+        await service.check_rate_limit(order_rate(), current_caller().id)
         order = await handlers.place(order_request, card_token, key, wait_seconds)
         return order_pb2.PlaceOrderResponse(**_with_position(order))
 
+    @allow_users()
     async def CancelOrder(self, request: order_pb2.CancelOrderRequest, context: Any) -> order_pb2.CancelOrderResponse:
         order_id, reason = ID.check("order_id", request.order_id), request.reason or DEFAULT_CANCEL_REASON
         order = await handlers.cancel(order_id, reason, *_write_options(request))
         return order_pb2.CancelOrderResponse(**_with_position(order))
 
+    @allow_users()
     async def GetOrder(self, request: order_pb2.GetOrderRequest, context: Any) -> order_pb2.GetOrderResponse:
         order_id = ID.check("order_id", request.order_id)
         match request.WhichOneof("as_of"):
             case "version":
-                past = await orders.get(order_id, version=validate_version(request.version))
+                past = await read_model.get_past_order(order_id, version=validate_version(request.version))
             case "time":
-                past = await orders.get(order_id, time=_parse_timestamp(request.time))
+                past = await read_model.get_past_order(order_id, time=_parse_timestamp(request.time))
             case _:
                 order, position = await read_model.get_order(order_id, parse_position(request.after))
                 return to_message(order_pb2.GetOrderResponse, order=order, position=str(position))
         return order_pb2.GetOrderResponse(**_with_position(past))
 
+    @allow_users()
     async def ListOrders(self, request: order_pb2.ListOrdersRequest, context: Any) -> order_pb2.ListOrdersResponse:
         page, position = await read_model.list_orders(
             request.customer_id, resolve_page_size(request.page_size), request.page_token, parse_position(request.after)
         )
         return to_message(order_pb2.ListOrdersResponse, page, position=str(position))
 
+    @allow_users()
     async def GetOrderHistory(
         self, request: order_pb2.GetOrderHistoryRequest, context: Any
     ) -> order_pb2.GetOrderHistoryResponse:
-        history = await orders.history(ID.check("order_id", request.order_id))
+        history = await read_model.get_history(ID.check("order_id", request.order_id))
         events = [to_message(order_pb2.HistoryEvent, event, data_json=event.json) for event in history]
         return order_pb2.GetOrderHistoryResponse(events=events, position=str(history[-1].position))
 
+    @allow_users()
     async def GetOrderTimeline(
         self, request: order_pb2.GetOrderTimelineRequest, context: Any
     ) -> order_pb2.GetOrderTimelineResponse:
@@ -71,6 +79,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
 
 
 class ProductServicer(products_pb2_grpc.ProductServiceServicer):
+    @allow_anyone
     async def GetProduct(
         self, request: products_pb2.GetProductRequest, context: Any
     ) -> products_pb2.GetProductResponse:

@@ -29,6 +29,7 @@ from order.domain import (
     OrderStatus,
 )
 from order.models import OrderRow
+from order.ownership import get_accessible_order
 from order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, CheckoutInput, sagas
 from order.service import orders, service
 from shop import span_attributes
@@ -163,12 +164,18 @@ def release_next_cohort(tx: Transaction, order: Order, _event: OrderEvent) -> No
 
 
 async def cancel(order_id: str, reason: str, key: str, wait_seconds: float) -> Order:
-    """Record a request to cancel an order, wait up to `wait_seconds` for its outcome, and return the order."""
+    """Record a request to cancel an order, wait up to `wait_seconds` for its outcome, and return the order.
+
+    Raises:
+        NotFoundError: If the order is missing or the caller may not access it.
+    """
 
     def is_resolved(order: Order) -> bool:
         return order.status is OrderStatus.CANCELLED or (order.is_decided and not order.cancel_requested)
 
     deadline = service.context.clock.monotonic() + wait_seconds
+    # An order's customer never changes, so the check can come before the command, which locks the order.
+    await get_accessible_order(order_id)
     result = await cancel_order.execute(CancelRequest(order_id, reason), key=key)
     return await _wait_for_outcome(result, lambda order: is_resolved(order) or not wait_seconds, deadline)
 

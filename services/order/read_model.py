@@ -1,11 +1,12 @@
 """The read side (CQRS): the projection that fills `order_view`, and the queries on it.
 
 Each query also returns the event store position that it reflects, and takes one that it must reflect at least
-(read-your-writes). See docs/patterns.md.
+(read-your-writes). See docs/patterns.md. Each finds only the orders that the caller may access.
 """
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -13,14 +14,18 @@ from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, in
 from sqlalchemy.orm import aliased
 
 from dockyard import RecordedEvent, UnavailableError
+from dockyard.auth import current_caller
 from dockyard.db import Connection
 from dockyard.http import decode_page_token, encode_page_token
 from dockyard.runtime import current_request
 from order.domain import STATUS_AFTER, Order, OrderCancelled, OrderPlaced, OrderRejected
 from order.models import Choreography, OrderRow
+from order.ownership import get_accessible_order, require_access
 from order.saga import sagas
 from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
 from order.service import orders, service
+from shop.customers import current_customer_id
+from shop.scopes import ORDERS
 
 
 @service.batch_projection(of=Order, tables=[OrderRow])
@@ -62,16 +67,30 @@ async def get_order(order_id: str, after: int) -> tuple[OrderOut, int]:
     with suppress(UnavailableError):
         await _catch_up(after)
     position, rows = await _query(select(OrderRow).where(OrderRow.order_id == order_id))
+    if rows:
+        require_access(order_id, rows[0].order.customer_id)
     if rows and position >= after and not rows[0].is_quarantined:
         return _to_response(rows[0].order, rows[0].parked_reason), position
-    order = await orders.get(order_id)
+    order = await get_accessible_order(order_id)
     async with service.session() as session:
         parked_reason = (await session.execute(select(_parked_reason(literal(order_id))))).scalar_one()
     return _to_response(order, parked_reason), max(order.position, after)
 
 
+async def get_past_order(order_id: str, *, version: int | None = None, time: datetime | None = None) -> Order:
+    """Return an order as it was at a past version or time."""
+    await get_accessible_order(order_id)
+    return await orders.get(order_id, version=version, time=time)
+
+
+async def get_history(order_id: str) -> Sequence[RecordedEvent]:
+    """Return all events of an order, oldest first."""
+    await get_accessible_order(order_id)
+    return await orders.history(order_id)
+
+
 async def list_orders(customer_id: str, limit: int, page_token: str, after: int) -> tuple[OrderPageOut, int]:
-    """Return a page of one customer's orders, or of all if `customer_id` is empty, newest first.
+    """Return a page of the orders that the caller may access, newest first. `customer_id` is an optional filter.
 
     Raises:
         UnavailableError: If the read model does not reach position `after` in time.
@@ -81,6 +100,8 @@ async def list_orders(customer_id: str, limit: int, page_token: str, after: int)
         page = page.where(OrderRow.order_id < before)
     if customer_id:
         page = page.where(OrderRow.customer_id == customer_id)
+    if not current_caller().has_scope(ORDERS):
+        page = page.where(OrderRow.customer_id == current_customer_id())
     await _catch_up(after)
     position, rows = await _query(page)
     listed = [_to_response(await _newest_state(row), row.parked_reason) for row in rows[:limit]]
@@ -90,7 +111,7 @@ async def list_orders(customer_id: str, limit: int, page_token: str, after: int)
 
 async def get_timeline(order_id: str) -> tuple[OrderTimelineOut, int]:
     """Return what each service did for an order, and the position of the order's last event."""
-    order = await orders.get(order_id)
+    order = await get_accessible_order(order_id)
     timeline = msgspec.to_builtins(await sagas.timeline(order_id))
     return OrderTimelineOut(order_id=order_id, coordination=order.coordination, **timeline), order.position
 

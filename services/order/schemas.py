@@ -40,11 +40,6 @@ class AddressIn(RequestBody):
 class OrderIn(RequestBody):
     """Request body that places an order. The example works with the sample data that `dockyard seed` loads."""
 
-    customer_id: Annotated[
-        str,
-        ID,
-        Field(description="Any id for the customer. Rate limits apply per customer.", examples=["ada"]),
-    ]
     lines: list[OrderLineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
     card_token: Annotated[
         str,

@@ -3,23 +3,27 @@
 from datetime import datetime
 from typing import Annotated
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Query, Security
 from pydantic import Field
 
+from dockyard.auth import authenticate
 from dockyard.grpc import to_message
 from dockyard.http import PAGE_SIZE_MAX, IdempotencyKey, PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.validation import TRANSACTION_ID
 from payment import handlers, queries
 from payment.domain import PaymentStatus
-from shop.fields import ID, TEXT, Currency
+from shop.fields import CUSTOMER_ID, ID, TEXT, Currency
 from shop.payment.v1.payment_pb2 import ChargeCard
+from shop.scopes import PAYMENTS
 
 router = APIRouter(prefix="/v1", tags=["payment"], route_class=StrictJsonRoute)
+ANY_USER = Security(authenticate)
+PAYMENT_STAFF = Security(authenticate, scopes=[PAYMENTS])
 
 AccountId = Annotated[
     str,
-    ID,
-    Field(description="The customer's account. Orders use their `customer_id`.", examples=["ada"]),
+    CUSTOMER_ID,
+    Field(description="The customer's id, which is the subject of their access token.", examples=["ada"]),
 ]
 PaymentId = Annotated[
     str,
@@ -67,7 +71,7 @@ class PaymentIn(RequestBody):
 
     transaction_id: TransactionId | None = Field(
         default=None,
-        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
         examples=["example-1"],
     )
     account_id: AccountId
@@ -114,29 +118,35 @@ class PostingPageOut(ResponseBody):
     next_page_token: str
 
 
-@router.post("/accounts", status_code=201)
+@router.post("/accounts", status_code=201, dependencies=[PAYMENT_STAFF])
 async def open_account(body: AccountIn, key: IdempotencyKey) -> AccountOut:
     """Create a customer account, or rename an existing one."""
     await handlers.open_account(handlers.OpenAccount(body.account_id, body.name), key=key)
     return await get_account(body.account_id)
 
 
-@router.get("/accounts/{account_id}")
+@router.get("/accounts/{account_id}", dependencies=[ANY_USER])
 async def get_account(account_id: AccountId) -> AccountOut:
-    """Get a customer account with its balance: charges minus refunds."""
+    """Get a customer account with its balance: charges minus refunds.
+
+    A customer finds only their own account. The scope `staff:payments` gives access to all.
+    """
     return AccountOut.model_validate(await queries.get_account(account_id))
 
 
-@router.get("/accounts/{account_id}/postings")
+@router.get("/accounts/{account_id}/postings", dependencies=[ANY_USER])
 async def list_postings(
     account_id: AccountId, page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50, page_token: PageToken = ""
 ) -> PostingPageOut:
-    """List the ledger postings of an account, newest first."""
+    """List the ledger postings of an account, newest first.
+
+    A customer finds only their own account. The scope `staff:payments` gives access to all.
+    """
     postings, next_page_token = await queries.list_postings(account_id, page_token, page_size)
     return PostingPageOut(postings=LedgerPostingOut.from_objects(postings), next_page_token=next_page_token)
 
 
-@router.post("/payments", status_code=201)
+@router.post("/payments", status_code=201, dependencies=[PAYMENT_STAFF])
 async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
     """Charge a card, at most once per transaction id, and return the payment."""
     request = to_message(ChargeCard, body, card=body.card_token)
@@ -144,17 +154,18 @@ async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
     return await get_payment(charged.payment_id)
 
 
-@router.get("/payments/{payment_id}")
+@router.get("/payments/{payment_id}", dependencies=[PAYMENT_STAFF])
 async def get_payment(payment_id: PaymentId) -> PaymentOut:
     """Get a card payment by its id, with its amount, its status and any decline code."""
     return PaymentOut.model_validate(await queries.get_payment(payment_id))
 
 
-@router.post("/transactions/{transaction_id:path}/refund")
+@router.post("/transactions/{transaction_id:path}/refund", dependencies=[PAYMENT_STAFF])
 async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> RefundOut:
     """Refund a transaction's charge, or void its authorisation.
 
-    If the transaction has not been charged yet, a later charge for it is rejected.
+    If the transaction has not been charged yet, a later charge for it is rejected. An order's charge cannot be
+    refunded here: cancel the order instead.
     """
     await handlers.charge.undo(transaction_id, key=key)
     payment = await queries.find_reversed_payment(transaction_id)

@@ -4,41 +4,49 @@ from typing import Any
 
 import grpc
 
+from dockyard.auth import allow_users
 from dockyard.grpc import to_message
 from dockyard.http import resolve_page_size
 from dockyard.validation import IDEMPOTENCY_KEY
 from payment import handlers, queries
-from shop.fields import ID
+from shop.fields import CUSTOMER_ID, ID
 from shop.payment.v1 import payment_pb2 as pb
 from shop.payment.v1.payment_pb2_grpc import PaymentServiceServicer
+from shop.scopes import PAYMENTS
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class PaymentServicer(PaymentServiceServicer):
+    @allow_users(PAYMENTS)
     async def OpenAccount(self, request: pb.OpenAccountRequest, context: Context) -> pb.OpenAccountResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
         await handlers.open_account(handlers.OpenAccount(request.account_id, request.name), key=key)
         return to_message(pb.OpenAccountResponse, account=await queries.get_account(request.account_id))
 
+    @allow_users()
     async def GetAccount(self, request: pb.GetAccountRequest, context: Context) -> pb.GetAccountResponse:
-        account = await queries.get_account(ID.check("account_id", request.account_id))
+        account = await queries.get_account(CUSTOMER_ID.check("account_id", request.account_id))
         return to_message(pb.GetAccountResponse, account=account)
 
+    @allow_users()
     async def ListPostings(self, request: pb.ListPostingsRequest, context: Context) -> pb.ListPostingsResponse:
-        account_id, limit = ID.check("account_id", request.account_id), resolve_page_size(request.page_size)
+        account_id, limit = CUSTOMER_ID.check("account_id", request.account_id), resolve_page_size(request.page_size)
         page, next_page_token = await queries.list_postings(account_id, request.page_token, limit)
         postings = [to_message(pb.Posting, posting, account_id=posting.account) for posting in page]
         return pb.ListPostingsResponse(postings=postings, next_page_token=next_page_token)
 
+    @allow_users(PAYMENTS)
     async def GetPayment(self, request: pb.GetPaymentRequest, context: Context) -> pb.GetPaymentResponse:
         payment = await queries.get_payment(ID.check("payment_id", request.payment_id))
         return to_message(pb.GetPaymentResponse, payment=payment)
 
+    @allow_users(PAYMENTS)
     async def Charge(self, request: pb.ChargeRequest, context: Context) -> pb.ChargeResponse:
         card = pb.ChargeCard(account_id=request.account_id, amount=request.amount, card=request.card_token)
         return pb.ChargeResponse(charged=await handlers.charge(card, transaction_id=request.transaction_id))
 
+    @allow_users(PAYMENTS)
     async def Refund(self, request: pb.RefundRequest, context: Context) -> pb.RefundResponse:
         await handlers.charge.undo(request.transaction_id)
         payment = await queries.find_reversed_payment(request.transaction_id)

@@ -22,7 +22,7 @@ from payment.domain import PaymentStatus, derive_payment_id
 from payment.models import Account, Payment, Posting
 from payment.service import card_decryptor, provider, service
 from shop.actions import CHARGE
-from shop.fields import CARD, ID, TEXT
+from shop.fields import CARD, CUSTOMER_ID, TEXT
 from shop.money import Money
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 
@@ -110,7 +110,7 @@ async def add_payment(tx: Transaction, request: ChargeCard) -> None:
         payment_id=derive_payment_id(tx.id, tx.step),
         transaction_id=tx.id,
         step=tx.step,
-        account_id=ID.check("account_id", request.account_id),
+        account_id=CUSTOMER_ID.check("account_id", request.account_id),
         amount_minor=amount.minor_units,
         currency=amount.currency,
         status=PaymentStatus.CHARGING if tx.mode is ExecutionMode.IMMEDIATE else PaymentStatus.AUTHORISING,
@@ -207,6 +207,6 @@ async def open_account(tx: Transaction, request: OpenAccount) -> None:
     """Create or rename a customer's account."""
     await tx.session.execute(
         insert(Account)
-        .values(account_id=ID.check("account_id", request.account_id), name=TEXT.check("name", request.name))
+        .values(account_id=CUSTOMER_ID.check("account_id", request.account_id), name=TEXT.check("name", request.name))
         .on_conflict_do_update(index_elements=[Account.account_id], set_={"name": request.name})
     )

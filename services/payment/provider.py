@@ -109,11 +109,13 @@ class PaymentProvider:
 
     Args:
         url: The provider's base URL.
+        api_key: Sent in the header `X-API-Key`.
         timeout_seconds: The timeout of one attempt.
         policy: The circuit breaker, bulkhead and retry budget that protect calls to the provider.
     """
 
-    def __init__(self, url: str, timeout_seconds: float, policy: CallPolicy) -> None:
+    def __init__(self, url: str, api_key: str, timeout_seconds: float, policy: CallPolicy) -> None:
+        self._api_key = api_key
         # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
         self._charges_url = httpx.URL(f"{url.rstrip('/')}/v1/charges")
         self._client = ResilientHttpClient(
@@ -123,7 +125,7 @@ class PaymentProvider:
             deadline_seconds=ATTEMPTS_MAX * timeout_seconds,
             response_bytes_max=RESPONSE_BYTES_MAX,
             timeout=httpx.Timeout(timeout_seconds, connect=min(CONNECT_TIMEOUT_SECONDS, timeout_seconds / 2)),
-            headers={"Content-Type": "application/json", "Accept-Encoding": "identity"},
+            headers={"Content-Type": "application/json", "Accept-Encoding": "identity", "X-API-Key": api_key},
             # All customers share this client, so it accepts no cookies.
             cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
         )
@@ -186,9 +188,12 @@ class PaymentProvider:
         except httpx.RequestError as error:
             raise _translate_client_error(error) from error
         try:
-            return _ProviderReply(response, msgspec.json.decode(response.content, type=_ProviderResponseBody))
+            decoded = msgspec.json.decode(response.content, type=_ProviderResponseBody)
         except msgspec.DecodeError:
-            return _ProviderReply(response, _ProviderResponseBody(detail="with an unexpected body"))
+            decoded = _ProviderResponseBody(detail="with an unexpected body")
+        # The detail is logged and passed on to callers, and some providers echo a key that they refuse.
+        decoded.detail = decoded.detail.replace(self._api_key, "…")
+        return _ProviderReply(response, decoded)
 
 
 def _translate_client_error(error: Exception) -> DockyardError:

@@ -11,7 +11,9 @@ from payment.domain import customer_account, derive_payment_id
 from payment.models import Account, Payment, Posting
 from payment.service import service
 from shop.actions import CHARGE
+from shop.customers import may_access
 from shop.money import Money
+from shop.scopes import PAYMENTS
 
 # The largest bigint, which is above every `posting_id`.
 POSTING_ID_MAX = 2**63 - 1
@@ -27,11 +29,12 @@ class AccountBalance:
 
 
 async def get_account(account_id: str) -> AccountBalance:
-    """Return a customer's account with its balance, or raise `NotFoundError`."""
+    """Return a customer's account with its balance. Raises `NotFoundError` if it is missing or not the caller's."""
+    _require_access(account_id)
     async with service.session() as session:
         account = await session.get(Account, account_id)
         if account is None and not await session.scalar(select(exists().where(Payment.account_id == account_id))):
-            raise NotFoundError(f"there is no account {account_id}")
+            raise _no_account_error(account_id)
         totals = await session.execute(
             select(func.sum(Posting.amount_minor), Posting.currency)
             .where(Posting.account == customer_account(account_id))
@@ -44,6 +47,7 @@ async def get_account(account_id: str) -> AccountBalance:
 
 async def list_postings(account_id: str, page_token: str, limit: int) -> tuple[Sequence[Posting], str]:
     """Return one page of an account's postings, newest first, and the next page token. Raises `NotFoundError`."""
+    _require_access(account_id)
     before = decode_page_token(page_token, "postings", account_id) or str(POSTING_ID_MAX)
     if not before.isdecimal() or int(before) > POSTING_ID_MAX:
         raise InvalidRequestError("page_token is invalid; use the token of a previous page", code="page-token-invalid")
@@ -70,3 +74,13 @@ async def find_reversed_payment(transaction_id: str) -> Payment | None:
     async with service.session() as session:
         payment = await session.get(Payment, derive_payment_id(transaction_id, CHARGE.name))
     return None if payment is None or payment.decline_code else payment
+
+
+def _require_access(account_id: str) -> None:
+    """Treat another customer's account as missing, unless the caller has the scope `staff:payments`."""
+    if not may_access(account_id, PAYMENTS):
+        raise _no_account_error(account_id)
+
+
+def _no_account_error(account_id: str) -> NotFoundError:
+    return NotFoundError(f"there is no account {account_id}")

@@ -20,6 +20,7 @@ class PaymentSettings(ServiceSettings):
         repr=False,
         description="Comma-separated private keys that decrypt card tokens. List several to rotate keys.",
     )
+    psp_api_key: str = Field(pattern="^[!-~]+$", repr=False, description="The API key for the payment provider.")
     psp_timeout_seconds: float = Field(
         default=3.0,
         gt=0,
@@ -46,7 +47,8 @@ async def provider(context: ServiceContext) -> AsyncIterator[PaymentProvider]:
     policy = context.safeguards.call_policy(
         "payment provider", context.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
     )
-    async with aclosing(PaymentProvider(context.peer_address("psp"), settings.psp_timeout_seconds, policy)) as client:
+    client = PaymentProvider(context.peer_address("psp"), settings.psp_api_key, settings.psp_timeout_seconds, policy)
+    async with aclosing(client):
         yield client
 
 

@@ -1,11 +1,13 @@
 """The REST API of the simulated payment provider."""
 
+import hmac
 import re
 from contextlib import suppress
 from typing import Annotated
 
 import h11
-from fastapi import APIRouter, Path, Query, Request, Response
+from fastapi import APIRouter, HTTPException, Path, Query, Request, Response, Security
+from fastapi.security import APIKeyHeader
 from opentelemetry import trace
 from pydantic import Field
 from starlette.types import Receive, Scope, Send
@@ -33,6 +35,7 @@ from psp.domain import (
     VoidByKeyRequest,
     parse_card_kind,
 )
+from psp.service import service
 from shop.fields import ID, Currency
 
 AMOUNT_MAX = 10**15
@@ -141,7 +144,20 @@ class DisconnectResponse(Response):
             await send({"type": "http.response.start", "status": 103, "headers": [(b"content-length", b"0")]})
 
 
-router = APIRouter(prefix="/v1", tags=["payment provider"], route_class=StrictJsonRoute)
+API_KEY_HEADER = APIKeyHeader(
+    name="X-API-Key", scheme_name="apiKey", description="The provider's setting `API_KEY`.", auto_error=False
+)
+
+
+async def require_api_key(sent: Annotated[str | None, Security(API_KEY_HEADER)]) -> None:
+    """Reject a request without the provider's API key. The comparison takes constant time."""
+    if not hmac.compare_digest((sent or "").encode(), service.settings.api_key.encode()):
+        raise HTTPException(401, "the header X-API-Key is missing or wrong", headers={"WWW-Authenticate": "APIKey"})
+
+
+router = APIRouter(
+    prefix="/v1", tags=["payment provider"], route_class=StrictJsonRoute, dependencies=[Security(require_api_key)]
+)
 
 
 @router.post("/charges", status_code=201, response_model=ChargeOut, responses={402: problem_response_spec(402)})

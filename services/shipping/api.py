@@ -3,9 +3,10 @@
 from datetime import date, datetime
 from typing import Annotated
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Query, Security
 from pydantic import Field
 
+from dockyard.auth import authenticate
 from dockyard.grpc import to_message
 from dockyard.http import (
     PAGE_SIZE,
@@ -20,9 +21,12 @@ from dockyard.validation import TRANSACTION_ID
 from shipping import handlers, queries
 from shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, ZONES_MAX, ShipmentStatus
 from shop.fields import ID, POSTCODE, TEXT, ZONE
+from shop.scopes import CARRIERS, DISPATCH
 from shop.shipping.v1 import shipping_pb2
 
 router = APIRouter(prefix="/v1", tags=["shipping"], route_class=StrictJsonRoute)
+CARRIER_STAFF = Security(authenticate, scopes=[CARRIERS])
+DISPATCH_STAFF = Security(authenticate, scopes=[DISPATCH])
 
 Zone = Annotated[
     str,
@@ -90,7 +94,7 @@ class BookingIn(RequestBody):
 
     transaction_id: TransactionId | None = Field(
         default=None,
-        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
         examples=["example-1"],
     )
     address: AddressIn = Field(description="The delivery address.")
@@ -114,14 +118,14 @@ class BookingCancellationOut(ResponseBody):
     shipment_id: str
 
 
-@router.post("/carriers", status_code=201)
+@router.post("/carriers", status_code=201, dependencies=[CARRIER_STAFF])
 async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
     """Create a carrier, or update its name and its daily parcel capacity in each destination zone listed."""
     await handlers.create_carrier(to_message(shipping_pb2.Carrier, body), key=key)
     return CarrierOut.model_validate(body)
 
 
-@router.get("/carriers")
+@router.get("/carriers", dependencies=[CARRIER_STAFF])
 async def list_carriers(
     page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = PAGE_SIZE, page_token: PageToken = ""
 ) -> CarrierPageOut:
@@ -130,7 +134,7 @@ async def list_carriers(
     return CarrierPageOut(carriers=CarrierOut.from_objects(carriers), next_page_token=next_page_token)
 
 
-@router.post("/shipments", status_code=201)
+@router.post("/shipments", status_code=201, dependencies=[DISPATCH_STAFF])
 async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
     """Book a shipment on the earliest day on which a carrier has capacity for the address's zone."""
     request = to_message(shipping_pb2.BookShipment, body)
@@ -138,30 +142,31 @@ async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
     return await get_shipment(booking.shipment_id)
 
 
-@router.get("/shipments/{shipment_id}")
+@router.get("/shipments/{shipment_id}", dependencies=[DISPATCH_STAFF])
 async def get_shipment(shipment_id: ShipmentId) -> ShipmentOut:
     """Get a shipment by its id."""
     return ShipmentOut.model_validate(await queries.get_shipment(shipment_id))
 
 
-@router.post("/shipments/{shipment_id}/dispatch")
+@router.post("/shipments/{shipment_id}/dispatch", dependencies=[DISPATCH_STAFF])
 async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> ShipmentOut:
     """Hand a shipment over to its carrier. Its order must be confirmed first."""
     await handlers.dispatch(handlers.Dispatch(shipment_id), key=key)
     return await get_shipment(shipment_id)
 
 
-@router.post("/bookings/{transaction_id:path}/cancel")
+@router.post("/bookings/{transaction_id:path}/cancel", dependencies=[DISPATCH_STAFF])
 async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> BookingCancellationOut:
     """Cancel a transaction's shipment and free its carrier capacity.
 
-    If the transaction has not booked a shipment yet, a later booking for it is rejected.
+    If the transaction has not booked a shipment yet, a later booking for it is rejected. An order's booking
+    cannot be cancelled here: cancel the order instead.
     """
     booking = await handlers.book.undo(transaction_id, key=key)
     return BookingCancellationOut(transaction_id=transaction_id, shipment_id=booking.shipment_id if booking else "")
 
 
-@router.get("/transactions/{transaction_id:path}/shipment")
+@router.get("/transactions/{transaction_id:path}/shipment", dependencies=[DISPATCH_STAFF])
 async def get_transaction_shipment(transaction_id: TransactionId) -> ShipmentOut:
     """Get the shipment that was booked for a transaction, such as an order."""
     return ShipmentOut.model_validate(await queries.get_transaction_shipment(transaction_id))

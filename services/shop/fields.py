@@ -17,6 +17,8 @@ from dockyard.validation import (
 )
 
 ID = identifier(64)
+# The subject of a customer's token, such as a UUID, `auth0|123` or an e-mail address. It is used in URL paths.
+CUSTOMER_ID = StringConstraint(255, r"^[!-.0-~]+$", "visible ASCII other than /")
 TEXT = free_text(200)
 POSTCODE = free_text(20)
 CURRENCY = StringConstraint(3, r"^[A-Z]{3}$", "an upper-case ISO 4217 code, such as EUR")
@@ -31,7 +33,8 @@ Currency = Annotated[str, CURRENCY, Field(description="ISO 4217 currency code.",
 constrain_fields(
     "shop",
     **ADDRESS_FIELDS,
-    **dict.fromkeys(("customer_id", "account_id", "carrier_id", "order_id", "payment_id", "shipment_id"), ID),
+    **dict.fromkeys(("customer_id", "account_id"), CUSTOMER_ID),
+    **dict.fromkeys(("carrier_id", "order_id", "payment_id", "shipment_id"), ID),
     **dict.fromkeys(("sku", "skus", "card_token"), ID),
     **dict.fromkeys(("coordination", "state", "step"), KEYWORD),
     card=CARD,

@@ -1,6 +1,13 @@
 """The error codes of the shop's services. Each service explains all of them at `/problems`."""
 
-from dockyard.errors import ConflictError, InDoubtError, InvalidRequestError, RejectedError, UnavailableError
+from dockyard.errors import (
+    ConflictError,
+    InDoubtError,
+    InvalidRequestError,
+    PermissionDeniedError,
+    RejectedError,
+    UnavailableError,
+)
 from dockyard.http import ErrorHandlingAdvice, document_error
 
 USE_OTHER_CARD = ErrorHandlingAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
@@ -16,6 +23,7 @@ document_error("already-rejected", "The order was rejected, so there is nothing 
 document_error("already-shipped", "The order has shipped and can no longer be cancelled.", ConflictError)
 document_error("cancel-requested", "The customer cancelled the order before it was confirmed.", RejectedError)
 document_error("checkout-timed-out", "The checkout did not finish in time and was aborted.", RejectedError)
+document_error("invalid-subject", "The token's subject cannot be used as a customer id.", PermissionDeniedError)
 document_error("mixed-currencies", "The order's products are priced in more than one currency.", RejectedError)
 document_error("naive-not-allowed", "The naive coordination mode can lose money and is disabled.", InvalidRequestError)
 document_error("order-cancelled", "The order is cancelled.", ConflictError, RejectedError)

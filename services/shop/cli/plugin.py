@@ -1,7 +1,7 @@
 """The shop's additions to the `dockyard` command. `dockyard.toml` names this module."""
 
 from dockyard_cli import Plugin
-from shop.cli import bench, card_keys, catalogue, compare, demo, drill, order, seed
+from shop.cli import bench, card_keys, catalogue, compare, demo, drill, order, psp_key, seed
 
 plugin = Plugin(
     description="Run the Dockyard platform, place and inspect orders, and test it under load and failures.",
@@ -14,5 +14,5 @@ plugin = Plugin(
     },
     seed=seed.load_sample_data,
     next_steps=lambda urls: seed.render_next_steps(urls["order"]),
-    secrets=[card_keys.generate_card_keys],
+    secrets=[card_keys.generate_card_keys, psp_key.generate_psp_key],
 )

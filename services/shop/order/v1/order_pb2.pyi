@@ -134,14 +134,12 @@ class PlaceOrderRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
-    CUSTOMER_ID_FIELD_NUMBER: _builtins.int
     LINES_FIELD_NUMBER: _builtins.int
     CARD_TOKEN_FIELD_NUMBER: _builtins.int
     SHIP_TO_FIELD_NUMBER: _builtins.int
     COORDINATION_FIELD_NUMBER: _builtins.int
     WAIT_SECONDS_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
-    customer_id: _builtins.str
     card_token: _builtins.str
     coordination: _builtins.str
     """The coordination mode. Empty means "orchestrated"."""
@@ -154,7 +152,6 @@ class PlaceOrderRequest(_message.Message):
         self,
         *,
         idempotency_key: _builtins.str = ...,
-        customer_id: _builtins.str = ...,
         lines: _abc.Iterable[_kernel_pb2.Line] | None = ...,
         card_token: _builtins.str = ...,
         ship_to: _kernel_pb2.Address | None = ...,
@@ -163,7 +160,7 @@ class PlaceOrderRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ship_to", b"ship_to"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["card_token", b"card_token", "coordination", b"coordination", "customer_id", b"customer_id", "idempotency_key", b"idempotency_key", "lines", b"lines", "ship_to", b"ship_to", "wait_seconds", b"wait_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["card_token", b"card_token", "coordination", b"coordination", "idempotency_key", b"idempotency_key", "lines", b"lines", "ship_to", b"ship_to", "wait_seconds", b"wait_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -257,6 +254,7 @@ class ListOrdersRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     customer_id: _builtins.str
+    """An optional filter, for staff. A customer gets only their own orders in any case."""
     page_size: _builtins.int
     page_token: _builtins.str
     after: _builtins.str

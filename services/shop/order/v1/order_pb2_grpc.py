@@ -27,6 +27,8 @@ if _version_not_supported:
 
 class OrderServiceStub:
     """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
+
+    A customer finds only their own orders: any other is NOT_FOUND. The scope `staff:orders` gives access to all.
     """
 
     def __init__(self, channel):
@@ -69,6 +71,8 @@ class OrderServiceStub:
 
 class OrderServiceServicer:
     """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
+
+    A customer finds only their own orders: any other is NOT_FOUND. The scope `staff:orders` gives access to all.
     """
 
     def PlaceOrder(self, request, context):
@@ -158,6 +162,8 @@ def add_OrderServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class OrderService:
     """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
+
+    A customer finds only their own orders: any other is NOT_FOUND. The scope `staff:orders` gives access to all.
     """
 
     @staticmethod

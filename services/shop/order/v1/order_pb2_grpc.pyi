@@ -27,7 +27,10 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class OrderServiceStub:
-    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled."""
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
+
+    A customer finds only their own orders: any other is NOT_FOUND. The scope `staff:orders` gives access to all.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -52,7 +55,10 @@ class OrderServiceStub:
 
 @_typing.type_check_only
 class OrderServiceAsyncStub(OrderServiceStub):
-    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled."""
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
+
+    A customer finds only their own orders: any other is NOT_FOUND. The scope `staff:orders` gives access to all.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     PlaceOrder: _aio.UnaryUnaryMultiCallable[_order_pb2.PlaceOrderRequest, _order_pb2.PlaceOrderResponse]  # type: ignore[assignment]
@@ -73,7 +79,10 @@ class OrderServiceAsyncStub(OrderServiceStub):
     """Requests the cancellation of an order. It is accepted unless the shipment has been dispatched."""
 
 class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled."""
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
+
+    A customer finds only their own orders: any other is NOT_FOUND. The scope `staff:orders` gives access to all.
+    """
 
     @_abc_1.abstractmethod
     def PlaceOrder(
