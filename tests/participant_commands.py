@@ -1,4 +1,4 @@
-"""Helpers that send commands to a participant over gRPC, as a coordinator does."""
+"""Helpers that send commands to a participant's internal gRPC port, as a coordinator does."""
 
 from typing import Any, TypeVar
 
@@ -7,6 +7,7 @@ import grpc
 from dockyard.grpc.client import call_unary
 from dockyard.participant.action import Action
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
+from tests.tokens import PEER_METADATA
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 RequestT = TypeVar("RequestT")
@@ -36,14 +37,16 @@ def make_command(
 async def send_batch(channel: grpc.aio.Channel, *commands: participant_pb2.Command) -> list[participant_pb2.Result]:
     """Send commands in one `ExecuteBatch` call and return their results."""
     method = participant_pb2_grpc.ParticipantServiceStub(channel).ExecuteBatch
-    response = await call_unary(method, participant_pb2.ExecuteBatchRequest(commands=commands), WAIT_TIMEOUT_SECONDS)
+    response = await call_unary(
+        method, participant_pb2.ExecuteBatchRequest(commands=commands), WAIT_TIMEOUT_SECONDS, PEER_METADATA
+    )
     return list(response.results)
 
 
 async def fetch_trail(channel: grpc.aio.Channel, transaction_id: str) -> participant_pb2.Trail:
     method = participant_pb2_grpc.ParticipantServiceStub(channel).GetTrail
     request = participant_pb2.GetTrailRequest(transaction_id=transaction_id)
-    return (await call_unary(method, request, WAIT_TIMEOUT_SECONDS)).trail
+    return (await call_unary(method, request, WAIT_TIMEOUT_SECONDS, PEER_METADATA)).trail
 
 
 def summarise(result: participant_pb2.Result, success: str = "ok") -> str:

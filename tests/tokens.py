@@ -7,7 +7,11 @@ from dockyard.auth import DevelopmentIssuer
 ISSUER = DevelopmentIssuer()
 # The one service that may call the internal gRPC port, and its secret.
 PEER, PEER_SECRET = "tester", "t" * 32
-AUTH_SETTINGS = {"auth_development_key": ISSUER.public_key, "callers": [PEER], "peer_secrets": {PEER: PEER_SECRET}}
+AUTH_SETTINGS: dict[str, Any] = {
+    "auth_development_key": ISSUER.public_key,
+    "callers": [PEER],
+    "peer_secrets": {PEER: PEER_SECRET},
+}
 PEER_METADATA = (("authorization", f"Bearer {PEER_SECRET}"),)
 
 

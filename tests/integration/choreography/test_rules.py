@@ -20,6 +20,7 @@ from dockyard.participant.registered_action import RegisteredAction
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
+from tests.tokens import AUTH_SETTINGS
 
 
 class RoomRequest(BaseModel):
@@ -110,7 +111,7 @@ class Hotels:
 async def settings(make_database: DatabaseFactory) -> ServiceSettings:
     url = await make_database("hotels")
     await migrate(url)
-    return ServiceSettings(database_url=url, http_port=1, admin_http_port=1)
+    return ServiceSettings(database_url=url, http_port=1, admin_http_port=1, **AUTH_SETTINGS)
 
 
 @pytest_asyncio.fixture

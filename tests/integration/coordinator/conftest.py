@@ -5,6 +5,7 @@ import pytest_asyncio
 from dockyard import ServiceSettings
 from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import EFFECTS_DDL, FakeParticipant, Trips, serve_participant
+from tests.tokens import ISSUER, PEER_SECRET
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
@@ -22,6 +23,8 @@ async def settings(make_database: DatabaseFactory, hotels: FakeParticipant) -> S
         http_port=1,
         admin_http_port=1,
         peers={"hotels": hotels.address},
+        peer_secrets={"hotels": PEER_SECRET},
+        auth_development_key=ISSUER.public_key,
         lease_seconds=30,
         audit_trail_timeout_seconds=WAIT_TIMEOUT_SECONDS,
     )

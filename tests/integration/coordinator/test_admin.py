@@ -13,6 +13,7 @@ from dockyard.telemetry import restore_context, use_context
 from dockyard.v1 import transactions_pb2 as pb
 from dockyard.v1.transactions_pb2_grpc import TransactionServiceStub
 from tests.integration.coordinator.trips import BROKEN, FakeParticipant, Trips
+from tests.tokens import bearer, metadata
 
 CONFIRMED = ["award", "confirm 200 2030 20"]
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
@@ -79,6 +80,23 @@ async def test_retry_resumes_a_parked_saga_once_per_key(trips: Trips, hotels: Fa
     ]
 
 
+async def test_audit_log_names_the_tokens_subject_and_operators_do_not_share_keys(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    first, second = [await trips.park_at(hotels, "do send-voucher") for _ in range(2)]
+    assert await trips.act("retry", first, "k1") == "resumed"
+
+    trips.admin.headers.update(bearer("rita", "operator:read"))
+    assert await trips.act("retry", second, "k1") == "insufficient-scope"
+    trips.admin.headers.update(bearer("omar", "operator"))
+    assert await trips.act("retry", second, "k1", operator="olga") == "invalid-request"
+    assert await trips.act("retry", second, "k1") == "resumed"
+
+    trips.admin.headers.update(bearer("rita", "operator:read"))
+    actions = (await trips.get("/actions"))["actions"]
+    assert [(item["transaction_id"], item["operator"]) for item in actions] == [(second, "omar"), (first, "olga")]
+
+
 async def test_only_one_of_concurrent_retries_succeeds(trips: Trips, hotels: FakeParticipant) -> None:
     trip_id = await trips.park_at(hotels, "do send-voucher")
     sending = hotels.pause("do send-voucher")
@@ -91,7 +109,7 @@ async def test_only_one_of_concurrent_retries_succeeds(trips: Trips, hotels: Fak
 
 
 async def test_invalid_request_is_not_audited(trips: Trips) -> None:
-    assert await trips.act("retry", "trip_404", operator=" ") == "invalid-request"
+    assert await trips.act("retry", "trip_404", justification=" ") == "invalid-request"
     assert await trips.act("skip", "trip_404") == "invalid-request"
     assert await trips.act("retry", "trip_404") == "not-found"
 
@@ -242,27 +260,31 @@ async def test_timeline_marks_a_participant_that_does_not_respond(trips: Trips, 
 
 async def test_grpc_api_is_equivalent(trips: Trips, hotels: FakeParticipant) -> None:
     trip_id = await trips.park_at(hotels, "confirm reserve-room", trips.tcc)
-    audit: dict[str, Any] = {"transaction_id": trip_id, "operator": "olga", "justification": "the hotel was down"}
+    audit: dict[str, Any] = {"transaction_id": trip_id, "justification": "the hotel was down"}
+    olga = metadata("olga", "operator")
 
-    async with trips.grpc(admin=True) as channel:
+    async with trips.grpc("admin") as channel:
         stub = TransactionServiceStub(channel)
-        (listed,) = (await stub.ListTransactions(pb.ListTransactionsRequest(state="parked"))).transactions
-        timeline = await stub.GetTimeline(pb.GetTimelineRequest(transaction_id=trip_id))
+        (listed,) = (
+            await stub.ListTransactions(pb.ListTransactionsRequest(state="parked"), metadata=olga)
+        ).transactions
+        timeline = await stub.GetTimeline(pb.GetTimelineRequest(transaction_id=trip_id), metadata=olga)
         for call in (
-            stub.CompensateTransaction(pb.CompensateTransactionRequest(idempotency_key="k1", **audit)),
-            stub.CloseTransaction(pb.CloseTransactionRequest(idempotency_key="k2", **audit)),
-            stub.SkipStep(pb.SkipStepRequest(idempotency_key="k3", evidence="ticket 7", **audit)),
+            stub.CompensateTransaction(pb.CompensateTransactionRequest(idempotency_key="k1", **audit), metadata=olga),
+            stub.CloseTransaction(pb.CloseTransactionRequest(idempotency_key="k2", **audit), metadata=olga),
+            stub.SkipStep(pb.SkipStepRequest(idempotency_key="k3", evidence="ticket 7", **audit), metadata=olga),
         ):
             with pytest.raises(grpc.aio.AioRpcError):
                 await call
-        retried = await stub.RetryTransaction(pb.RetryTransactionRequest(idempotency_key="k4", **audit))
-        detail = await stub.GetTransaction(pb.GetTransactionRequest(transaction_id=trip_id))
-        page = await stub.ListOperatorActions(pb.ListOperatorActionsRequest(page_size=3))
+        retried = await stub.RetryTransaction(pb.RetryTransactionRequest(idempotency_key="k4", **audit), metadata=olga)
+        detail = await stub.GetTransaction(pb.GetTransactionRequest(transaction_id=trip_id), metadata=olga)
+        page = await stub.ListOperatorActions(pb.ListOperatorActionsRequest(page_size=3), metadata=olga)
 
     assert (listed.kind, listed.skippable[0]) == ("book-trip-tcc", "confirm-room")
     assert (timeline.state, list(MessageToDict(timeline.holds[0]))) == ("parked", ["description", "service", "since"])
     assert {action.outcome for action in detail.actions} == {
         *("resumed", "rejected: pivot-reached", "rejected: steps-outstanding", "rejected: evidence-contradicted")
     }
+    assert {action.operator for action in detail.actions} == {"olga"}
     assert (page.actions[0], len(page.actions), bool(page.next_page_token)) == (retried.action, 3, True)
     assert await trips.act("retry", trip_id, "k4") == "resumed", "the same key is a duplicate over REST"

@@ -13,6 +13,7 @@ from dockyard.runtime.ids import RANDOM_BYTES, sortable_id
 from dockyard.saga import Failure
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
+from tests.tokens import PEER_METADATA
 from tests.waiting import until
 
 CONFIRMED = ["award", "confirm 200 2030 20"]
@@ -120,9 +121,9 @@ async def test_resolve_returns_the_stored_decisions(trips: Trips, hotels: FakePa
     compensated = await trips.run("compensated", trips.tcc)
     unknown, maybe_purged = trips.service.context.ids.new("trip"), sortable_id("trip", 1, bytes(RANDOM_BYTES))
 
-    async with trips.grpc(admin=False) as channel:
+    async with trips.grpc("internal") as channel:
         request = coordination_pb2.ResolveRequest(transaction_ids=[confirmed, compensated, unknown, maybe_purged])
-        response = await coordination_pb2_grpc.CoordinatorServiceStub(channel).Resolve(request)
+        response = await coordination_pb2_grpc.CoordinatorServiceStub(channel).Resolve(request, metadata=PEER_METADATA)
 
     names = [coordination_pb2.Outcome.Name(outcome) for outcome in response.outcomes]
     assert names == ["OUTCOME_CONFIRM", "OUTCOME_CANCEL", "OUTCOME_CANCEL", "OUTCOME_UNDECIDED"]

@@ -4,6 +4,7 @@ from dockyard.runtime.ids import RANDOM_BYTES, sortable_id
 from dockyard.saga.retention import saga_purge
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
+from tests.tokens import PEER_METADATA
 
 
 def old_id(prefix: str, number: int = 0) -> str:
@@ -33,8 +34,10 @@ async def test_transaction_has_ended_unless_one_of_its_sagas_is_unfinished(
     await trips.park_at(hotels, "undo send-voucher", trips.cancellation, f"{cancelling}/cancel")
     parked = await trips.park_compensating(hotels)
 
-    async with trips.grpc(admin=False) as channel:
+    async with trips.grpc("internal") as channel:
         request = coordination_pb2.ListEndedRequest(transaction_ids=[ended, cancelling, parked, purged])
-        response = await coordination_pb2_grpc.CoordinatorServiceStub(channel).ListEnded(request)
+        response = await coordination_pb2_grpc.CoordinatorServiceStub(channel).ListEnded(
+            request, metadata=PEER_METADATA
+        )
 
     assert response.transaction_ids == [ended, purged]

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import date
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 import grpc
 import httpx
@@ -24,6 +24,7 @@ from dockyard.saga.outcome_service import OutcomeService
 from dockyard.v1 import participant_pb2
 from tests.integration.edge.servers import serve_grpc
 from tests.running_service import RunningService
+from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 EFFECTS_DDL = "CREATE TABLE effects (number serial, trip_id text, effect text)"
@@ -146,7 +147,11 @@ class Trips(Script):
         self.cancellation = self._declare_cancellation()
         self.prepaid = self._declare_prepaid()
         self.sagas = self.service.coordinator(self.booking, self.tcc, self.two_phase, self.cancellation, self.prepaid)
-        self.admin = httpx.AsyncClient(transport=httpx.ASGITransport(self.service.admin_app), base_url="http://admin")
+        self.admin = httpx.AsyncClient(
+            transport=httpx.ASGITransport(self.service.admin_app),
+            base_url="http://admin",
+            headers=bearer("olga", "operator"),
+        )
 
     def _new_saga(self, name: str) -> Saga[TripRequest]:
         saga = Saga(name, input=TripRequest, sensitive=["passport"], retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
@@ -242,7 +247,7 @@ class Trips(Script):
 
     async def act(self, action: str, saga_id: str, key: str = "", **fields: object) -> str:
         """Send an operator's action, and return its outcome or its error code."""
-        body = {"operator": "olga", "justification": "the hotel was down", **fields}
+        body = {"justification": "the hotel was down", **fields}
         headers = {"Idempotency-Key": key or secrets.token_hex()}
         response = (await self.admin.post(f"/v1/transactions/{saga_id}/{action}", json=body, headers=headers)).json()
         return str(response.get("code") or response["action"]["outcome"])
@@ -272,9 +277,9 @@ class Trips(Script):
         return self.sagas._running().outcomes
 
     @asynccontextmanager
-    async def grpc(self, *, admin: bool) -> AsyncIterator[grpc.aio.Channel]:
+    async def grpc(self, listener: Literal["public", "admin", "internal"]) -> AsyncIterator[grpc.aio.Channel]:
         running = RunningService(self.service, self.service.context, "", self.admin, self.admin)
-        async with running.grpc(admin=admin) as channel:
+        async with running.grpc(listener) as channel:
             yield channel
 
     async def effects(self, trip_id: str) -> list[str]:

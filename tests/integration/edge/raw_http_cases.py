@@ -48,7 +48,7 @@ HEADER_CASES: RawHttpCases = {
     "no Host": (request_head(b"GET /v1/piers/7 HTTP/1.1"), [400]),
     "no Host in HTTP/1.0": (request_head(b"GET /v1/piers/7 HTTP/1.0"), [200]),
     "two Hosts": (get(b"/v1/piers/7", b"Host: elsewhere"), [400]),
-    "a Host in UTF-8": (request_head(b"GET /v1/piers/7 HTTP/1.1", "Host: ⚓".encode()), [200]),
+    "a Host in UTF-8": (request_head(b"GET /v1/piers/7 HTTP/1.1", "Host: ⚓".encode()), [400]),
     "a space before the colon": (get(b"/v1/piers/7", b"Pier : north"), [400]),
     "every high byte in a value": (get(b"/v1/piers/7", b"Pier: " + bytes(range(128, 256))), [200]),
     "30,000 bytes of headers": (get(b"/v1/piers/7", b"Pier: " + b"a" * 30_000), [200]),

@@ -14,9 +14,12 @@ from dockyard.grpc.server import create_server
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
 from dockyard.service.serve import ServiceComponents
+from tests.tokens import allow_all
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-HTTP_OPTIONS = HttpServerOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)
+HTTP_OPTIONS = HttpServerOptions(
+    drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS, allowed_hosts=("127.0.0.1", "example")
+)
 # An empty SETTINGS frame. Each side of an HTTP/2 connection starts by sending one.
 HTTP2_SETTINGS_FRAME = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 DEFAULT_CONNECTION_OPTIONS = GrpcServerConnectionOptions()
@@ -45,7 +48,7 @@ async def serve_grpc(
     connection_options: GrpcServerConnectionOptions = DEFAULT_CONNECTION_OPTIONS,
 ) -> AsyncIterator[tuple[str, grpc.aio.Channel]]:
     """Run a gRPC server on a free port, and yield its address and a channel to it."""
-    server, set_serving = create_server([name], add_servicers, connection_options)
+    server, set_serving = create_server([name], add_servicers, allow_all, connection_options)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     await set_serving(True)

@@ -37,6 +37,7 @@ from shop.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
 from tests.participant_commands import make_command, send_batch, summarise
+from tests.tokens import allow_all
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CLOCK = SystemClock()
@@ -197,7 +198,7 @@ async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: py
 
 
 async def test_shutdown_finishes_commands_and_closes_idle_streams(hotels: EchoParticipant) -> None:
-    stopping_server, _ = create_server([PARTICIPANT_SERVICE], hotels.add_to)
+    stopping_server, _ = create_server([PARTICIPANT_SERVICE], hotels.add_to, allow_all)
     port = stopping_server.add_insecure_port("127.0.0.1:0")
     await stopping_server.start()
     async with create_channel(f"127.0.0.1:{port}") as peer, asyncio.TaskGroup() as group:
@@ -224,7 +225,7 @@ async def send_until_rejected(multiplexer: GrpcCommandMultiplexer) -> None:
 
 async def test_command_fails_over_when_its_server_dies(hotels: EchoParticipant) -> None:
     doomed = EchoParticipant(slow_seconds_max=float("inf"))
-    doomed_server, _ = create_server([PARTICIPANT_SERVICE], doomed.add_to)
+    doomed_server, _ = create_server([PARTICIPANT_SERVICE], doomed.add_to, allow_all)
     port = doomed_server.add_insecure_port("127.0.0.1:0")
     await doomed_server.start()
     hotels.release.set()

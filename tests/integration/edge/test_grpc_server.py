@@ -39,6 +39,7 @@ from dockyard.telemetry.tracing import current_traceparent, save_context
 from shop.drill.fault_proxy import FaultProxy
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
+from tests.tokens import allow_all
 from tests.tracing import in_trace
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -201,7 +202,7 @@ async def test_timed_out_call_is_in_doubt(peer: grpc.aio.Channel, inventory: Fak
 
 
 async def test_call_is_in_doubt_when_the_server_dies(inventory: FakeInventoryServicer) -> None:
-    server, _ = create_server([SERVICE], inventory.add_to)
+    server, _ = create_server([SERVICE], inventory.add_to, allow_all)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     async with create_channel(f"127.0.0.1:{port}") as peer, asyncio.TaskGroup() as group:
@@ -227,14 +228,14 @@ async def test_unreachable_server_is_unavailable() -> None:
 
 
 async def test_channel_reconnects_after_a_server_restart(inventory: FakeInventoryServicer) -> None:
-    first, _ = create_server([SERVICE], inventory.add_to)
+    first, _ = create_server([SERVICE], inventory.add_to, allow_all)
     port = first.add_insecure_port("127.0.0.1:0")
     await first.start()
     async with create_channel(f"127.0.0.1:{port}") as peer:
         await fetch_product(peer, "lamp")
         await first.stop(0)
         assert isinstance(await result_or_error(fetch_product(peer, "lamp")), DockyardError)
-        second, _ = create_server([SERVICE], inventory.add_to)
+        second, _ = create_server([SERVICE], inventory.add_to, allow_all)
         assert second.add_insecure_port(f"127.0.0.1:{port}") == port
         await second.start()
         await get_product(peer)(Request(sku="lamp"), wait_for_ready=True, timeout=WAIT_TIMEOUT_SECONDS)
@@ -283,7 +284,7 @@ async def test_port_handover_loses_no_call(inventory: FakeInventoryServicer) -> 
         # Stop listening before the successor starts: within one process, `stop_listening` cannot distinguish two
         # listeners on the same port.
         stop_listening(int(address.rpartition(":")[2]))
-        successor, _set_serving = create_server([SERVICE], other.add_to, connections)
+        successor, _set_serving = create_server([SERVICE], other.add_to, allow_all, connections)
         successor.add_insecure_port(address)
         await successor.start()
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
@@ -322,7 +323,7 @@ async def wait_until_closed(connection: socket.socket) -> None:
 
 async def test_two_servers_do_not_share_a_port(inventory: FakeInventoryServicer) -> None:
     async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
-        second, _set_serving = create_server([SERVICE], inventory.add_to)
+        second, _set_serving = create_server([SERVICE], inventory.add_to, allow_all)
         with pytest.raises(RuntimeError, match="Failed to bind"):
             second.add_insecure_port(address)
 
@@ -448,7 +449,7 @@ async def test_reflection_lists_services_and_descriptors(peer: grpc.aio.Channel,
 async def test_health_check_reports_status_and_is_not_traced(
     inventory: FakeInventoryServicer, spans: InMemorySpanExporter
 ) -> None:
-    server, set_serving = create_server([SERVICE], inventory.add_to)
+    server, set_serving = create_server([SERVICE], inventory.add_to, allow_all)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     async with create_channel(f"127.0.0.1:{port}") as peer:

@@ -56,7 +56,7 @@ async def test_a_version_that_does_not_exist_yet_is_not_found(trips: TripService
 
 async def test_a_past_state_skips_no_event_despite_clock_skew(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga")
-    await trips.rows("UPDATE events SET recorded_at = recorded_at + interval '1 hour' WHERE version = 2")
+    await trips.tamper("UPDATE events SET recorded_at = recorded_at + interval '1 hour' WHERE version = 2")
     last = (await trips.trips.history("t1"))[-1]
     assert len((await trips.trips.get("t1", time=last.recorded_at)).stops) == 2
 
@@ -80,7 +80,7 @@ def test_each_older_version_needs_an_upcaster() -> None:
 
 async def test_loading_starts_at_a_snapshot_of_the_same_schema(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga", "Rome")
-    await trips.rows("""UPDATE events SET data = '{"stop": {"city": "edited"}}' WHERE version > 1""")
+    await trips.tamper("""UPDATE events SET data = '{"stop": {"city": "edited"}}' WHERE version > 1""")
 
     async def cities() -> list[str]:
         trip = await trips.trips.get("t1")

@@ -17,6 +17,7 @@ from dockyard.runtime import failpoints
 from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
 from tests.integration.eventsourcing.trips import Base, Trip, TripRow, TripService, run_trips
+from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 # Small, so that a few trips fill several batches.
@@ -194,12 +195,15 @@ async def test_admin_api_lists_and_rebuilds_projections(trips: TripService) -> N
     await book(trips, "a", 1)
     progress = {"position": 3, "newest": 3, "quarantined_streams": 0}
     async with httpx.AsyncClient(transport=httpx.ASGITransport(trips.service.admin_app), base_url="http://t") as admin:
+        admin.headers.update(bearer("rita", "operator:read"))
         listed = (await admin.get("/v1/projections")).json()["projections"]
         assert ([item["name"] for item in listed], listed[0]) == (
             ["trip_view", "counts"],
             {"name": "trip_view", **progress},
         )
         admin.headers["Idempotency-Key"] = "a-run"
+        assert (await admin.post("/v1/projections/counts/rebuild")).status_code == 403
+        admin.headers.update(bearer("olga", "operator"))
         while not (body := (await admin.post("/v1/projections/counts/rebuild")).json())["is_done"]:
             pass
         assert body == {"is_done": True, **progress}

@@ -12,6 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Aggregate, ConflictError, RecordedEvent, Service, ServiceSettings, event
+from tests.tokens import AUTH_SETTINGS
 
 
 class Stop(BaseModel):
@@ -144,11 +145,16 @@ class TripService:
         finally:
             await connection.close()
 
+    async def tamper(self, statement: str) -> None:
+        """Run an update of stored events, which the service's role may not do until it grants itself the privilege."""
+        await self.rows("GRANT UPDATE ON events TO CURRENT_USER")
+        await self.rows(statement)
+
 
 @asynccontextmanager
 async def run_trips(url: str, *, background_tasks: bool = True) -> AsyncIterator[TripService]:
     trips = TripService(url)
-    settings = ServiceSettings(database_url=url, http_port=1, admin_http_port=1)
+    settings = ServiceSettings(database_url=url, http_port=1, admin_http_port=1, **AUTH_SETTINGS)
     async with trips.service.running(settings, background_tasks=background_tasks) as context:
         async with context.database.engine.begin() as connection:
             await connection.run_sync(Base.metadata.create_all)

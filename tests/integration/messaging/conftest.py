@@ -12,6 +12,7 @@ from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 from tests.redis_namespace import NAMESPACE
+from tests.tokens import AUTH_SETTINGS
 
 ServiceFactory = Callable[[str], Awaitable[tuple[Service[ServiceSettings], ServiceSettings]]]
 
@@ -24,7 +25,12 @@ def new_service(make_database: DatabaseFactory, clean_redis: str) -> ServiceFact
         url = await make_database(name)
         await migrate(url)
         settings = ServiceSettings(
-            database_url=url, redis_url=clean_redis, redis_namespace=NAMESPACE, http_port=1, admin_http_port=1
+            database_url=url,
+            redis_url=clean_redis,
+            redis_namespace=NAMESPACE,
+            http_port=1,
+            admin_http_port=1,
+            **AUTH_SETTINGS,
         )
         return Service(name), settings
 

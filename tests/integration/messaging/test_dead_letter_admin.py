@@ -12,6 +12,7 @@ from dockyard.v1 import messages_pb2, messages_pb2_grpc
 from tests.integration.edge.servers import serve_admin
 from tests.integration.messaging.conftest import ServiceFactory
 from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events
+from tests.tokens import bearer, metadata
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 WITHOUT_EVIDENCE = OperatorAuditInfo("ada", "the bug is fixed")
@@ -93,42 +94,41 @@ async def test_a_service_serves_dead_letters_over_rest_and_grpc(new_service: Ser
     service, settings = await new_service("hotels")
     await _execute(settings.database_url, INSERT_DEAD_LETTERS)
     async with service.process.build(settings) as components, serve_admin(components) as (http, channel):
+        http.headers.update(bearer("ada", "operator"))
+        ada, omar = metadata("ada", "operator"), metadata("omar", "operator")
         listed = (await http.get("/v1/messages", params={"state": DEAD_LETTERED, "page_size": 2})).json()
         assert [item["event_id"] for item in listed["messages"]] == ["e1", "e2"]
         stub = messages_pb2_grpc.MessageServiceStub(channel)
         rest = await call_unary(
             stub.ListMessages,
             messages_pb2.ListMessagesRequest(state=DEAD_LETTERED, page_token=listed["next_page_token"]),
-            10,
+            WAIT_TIMEOUT_SECONDS,
+            ada,
         )
         assert [item.event_id for item in rest.messages] == ["e3"]
         first, second, third = [*(item["message_id"] for item in listed["messages"]), rest.messages[0].message_id]
-        operator = {"operator": "ada", "justification": "fixed"}
-        assert (await http.post(f"/v1/messages/{first}/skip", json=operator)).status_code == 422
-        assert (await http.post(f"/v1/messages/{first}/skip", json={**operator, "evidence": "7"})).json()[
-            "action_type"
-        ] == "skip"
-        assert (await http.post(f"/v1/messages/{second}/retry", json=operator)).json()["action_type"] == "retry"
-        await call_unary(
-            stub.SkipMessage,
-            messages_pb2.SkipMessageRequest(message_id=third, **operator, evidence="8"),
-            WAIT_TIMEOUT_SECONDS,
-        )
+        reason = {"justification": "fixed"}
+        assert (await http.post(f"/v1/messages/{first}/skip", json=reason)).status_code == 422
+        skipped = await http.post(f"/v1/messages/{first}/skip", json={**reason, "evidence": "7"})
+        assert skipped.json()["action_type"] == "skip"
+        reader = bearer("rita", "operator:read")
+        assert (await http.post(f"/v1/messages/{second}/retry", json=reason, headers=reader)).status_code == 403
+        assert (await http.post(f"/v1/messages/{second}/retry", json=reason)).json()["action_type"] == "retry"
+        skip = messages_pb2.SkipMessageRequest(message_id=third, **reason, evidence="8")
+        await call_unary(stub.SkipMessage, skip, WAIT_TIMEOUT_SECONDS, omar)
+        retry = messages_pb2.RetryMessageRequest(message_id=third, **reason)
         with pytest.raises(NotFoundError):
-            await call_unary(
-                stub.RetryMessage, messages_pb2.RetryMessageRequest(message_id=third, **operator), WAIT_TIMEOUT_SECONDS
-            )
+            await call_unary(stub.RetryMessage, retry, WAIT_TIMEOUT_SECONDS, omar)
         response = await call_unary(
-            stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), WAIT_TIMEOUT_SECONDS
+            stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), WAIT_TIMEOUT_SECONDS, ada
         )
-        assert [(item.action_type, item.evidence) for item in response.actions] == [
-            ("skip", "8"),
-            ("retry", ""),
-            ("skip", "7"),
+        assert [(item.action_type, item.operator, item.evidence) for item in response.actions] == [
+            ("skip", "omar", "8"),
+            ("retry", "ada", ""),
+            ("skip", "ada", "7"),
         ]
-        assert [item["action_type"] for item in (await http.get("/v1/messages/actions")).json()["actions"]][
-            1
-        ] == "retry"
+        actions = (await http.get("/v1/messages/actions", headers=reader)).json()["actions"]
+        assert actions[1]["action_type"] == "retry"
 
 
 async def _execute(url: str, statement: str) -> None:

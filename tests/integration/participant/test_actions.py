@@ -250,7 +250,7 @@ async def test_missing_handlers_are_named_in_the_error(hotels: RunningService) -
 
 async def test_grpc_returns_the_encoded_result_and_names_an_unknown_action(hotels: RunningService) -> None:
     unknown = Action("hotels", "upgrade", request=Rooms)
-    async with hotels.grpc() as channel:
+    async with hotels.grpc("internal") as channel:
         done, refused = await send_batch(
             channel, make_command(RESERVE, Rooms(), "t1"), make_command(unknown, Rooms(), "t2")
         )
@@ -293,7 +293,7 @@ async def test_trail_names_the_step_and_shows_an_empty_compensation(hotels: Runn
 
 async def test_action_without_a_needed_compensation_is_rejected_before_it_runs(hotels: RunningService) -> None:
     commands = [make_command(action, Rooms(), "t1", needs_compensation=True) for action in (BLOCK, RESERVE)]
-    async with hotels.grpc() as channel:
+    async with hotels.grpc("internal") as channel:
         blocked, reserved = await send_batch(channel, *commands)
 
     assert "@block.compensate, or pass `compensate=False`" in blocked.rejection.message

@@ -33,15 +33,16 @@ from dockyard.grpc.server import create_server
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
 from dockyard.runtime.settings import ServiceSettings
+from tests.tokens import allow_all
 
 @asynccontextmanager
 async def build(settings):
     apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
-    yield ServiceComponents(*apps, create_server([], id), create_server([], id))
+    yield ServiceComponents(*apps, *(create_server([], id, allow_all) for _ in range(3)))
 
 sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
 """
-PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
+PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port", "internal_grpc_port")
 
 
 class MtlsServiceProcess:
@@ -120,7 +121,7 @@ async def test_mtls_requires_a_trusted_client_certificate(service: MtlsServicePr
     assert [service.can_fetch_metrics(candidate) for candidate in (trusted, None, untrusted)] == [True, False, False]
     anonymous = grpc.ssl_channel_credentials(trusted.current().ca_bundle)
     all_credentials = (trusted.for_grpc_client(), anonymous, untrusted.for_grpc_client())
-    for port in ("grpc_port", "admin_grpc_port"):
+    for port in ("grpc_port", "admin_grpc_port", "internal_grpc_port"):
         assert [await is_served(service.ports[port], candidate) for candidate in all_credentials] == [
             True,
             False,
