@@ -1,18 +1,20 @@
 """Shared code for CLI commands that locate a running platform and call its HTTP APIs."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
+from urllib.parse import urlsplit
 
 import typer
 
-from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
+from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError
 from dockyard_cli.client_tls import tls_verify
+from dockyard_cli.credentials import describe_token_problem
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, homes_directory
 from dockyard_cli.options_and_output import print_stderr
-from dockyard_cli.system import describe_missing_file
+from dockyard_cli.system import HOST, describe_missing_file
 
 if TYPE_CHECKING:
     import httpx
@@ -24,6 +26,8 @@ IDEMPOTENCY_KEY_HEADER = "Idempotency-Key"
 REQUEST_TIMEOUT_SECONDS = 10.0
 """The default timeout of `request_json`."""
 PAGE_SIZE_MAX = 200
+# The codes of the errors that another token could resolve.
+TOKEN_ERROR_CODES = ("unauthenticated", "invalid-token", "insufficient-scope")
 
 AdminUrlOption = Annotated[
     str,
@@ -37,6 +41,9 @@ LimitOption = Annotated[int, typer.Option(min=1, max=PAGE_SIZE_MAX, help="Maximu
 """The parameter type of `--limit`, the size of a page."""
 AfterOption = Annotated[str, typer.Option("--after", help="Page token, as printed below the previous page.")]
 """The parameter type of `--after`, the page token that `render_page` prints."""
+ScopesOption = Annotated[
+    list[str] | None, typer.Option("--scope", help="A scope that the token grants, such as operator. Repeatable.")
+]
 
 
 class ApiResponseError(DockyardError):
@@ -51,7 +58,8 @@ class ApiResponseError(DockyardError):
         }
         if self.retry_after_seconds is not None:
             details = {"try again in": f"{self.retry_after_seconds:.0f} s"}
-        suffix = "; ".join(f"{name} {value}" for name, value in details.items())
+        hints = [describe_token_problem()] if self.code in TOKEN_ERROR_CODES else []
+        suffix = "; ".join([*(f"{name} {value}" for name, value in details.items()), *hints])
         return f"{self.code}: {self.message} (HTTP {self.details['status']}){suffix and f'; {suffix}'}"
 
 
@@ -70,6 +78,39 @@ def find_platform(home: Path) -> "PlatformEndpoints":
     if not platform.is_up():
         raise UnavailableError(not_running_message(platform.home), code="not-up")
     return platform
+
+
+def find_platform_at(home: Path, address: str) -> "PlatformEndpoints | None":
+    """Return the platform in `home` if it is running and one of its services listens at a URL or `host:port`.
+
+    A development token may go to an address that the user typed only if this function finds a platform. Any other
+    server could use the token to call the platform.
+    """
+    from dockyard_cli.local.platform import LocalPlatform
+    from dockyard_cli.remote_deployment import RemoteDeployment
+
+    listener = _parse_listener(address)
+    if listener is None:
+        return None
+    if home.is_file():
+        deployment = RemoteDeployment.from_file(home)
+        addresses = [url for item in deployment.services.values() for url in (item.admin_url, item.grpc_address)]
+        return deployment if listener in map(_parse_listener, addresses) else None
+    platform = LocalPlatform.open(home)
+    running = [process for name, process in platform.processes.items() if name in platform.state.running]
+    listeners = {(host, port) for process in running for port in process.ports for host in (HOST, "localhost")}
+    return platform if listener in listeners and platform.is_up() else None
+
+
+def _parse_listener(address: str) -> tuple[str, int | None] | None:
+    """Return the host and port of an HTTP URL or a `host:port`, or None for anything else, such as a gRPC URI."""
+    is_url = address.startswith(("http://", "https://"))
+    try:
+        parts = urlsplit(address if is_url else f"//{address}")
+        is_plain = "@" not in parts.netloc and (is_url or parts.netloc == address)
+        return (parts.hostname, parts.port) if parts.hostname and is_plain else None
+    except ValueError:
+        return None
 
 
 @contextmanager
@@ -108,57 +149,6 @@ def not_running_message(home: PlatformHomeDirectory) -> str:
     return f"the platform is not running in {home.path}: start it with `dockyard up`, or check --home"
 
 
-def find_admin_urls(home: Path) -> Mapping[str, str]:
-    """Return the base URLs of a running platform's admin APIs. A target file must have at least one."""
-    platform = find_platform(home)
-    return platform.admin_urls or {name: platform.admin_urls[name] for name in platform.addresses}
-
-
-def discover_services(home: Path, path: str, description: str) -> dict[str, dict[str, Any]]:
-    """Find the services whose admin API serves `path`, and return their responses by admin URL.
-
-    Unreachable services are reported on standard error and left out, because an operator needs the others most then.
-
-    Raises:
-        NotFoundError: If no service has what `description` names, such as "a coordinator".
-        UnavailableError: If only an unreachable service might have it.
-    """
-    urls = find_admin_urls(home)
-    responses, failures = query_services(urls, path)
-    if not responses:
-        raise next(iter(failures.values()), NotFoundError(f"none of {', '.join(urls)} has {description}"))
-    for name in failures:
-        print_stderr(f"{name} is not responding and is left out: see `dockyard status`")
-    return {urls[name]: response for name, response in responses.items()}
-
-
-def query_services(
-    urls: Mapping[str, str], path: str, query: Mapping[str, str] | None = None
-) -> tuple[dict[str, dict[str, Any]], dict[str, UnavailableError]]:
-    """Send the same GET request to several services at once, ignoring those that respond with 404.
-
-    Returns:
-        The responses by service name, and the errors of the services that are unreachable.
-
-    Raises:
-        ApiResponseError: If a service responds with another error.
-    """
-    from concurrent.futures import ThreadPoolExecutor
-
-    with ThreadPoolExecutor(len(urls) or 1) as threads:
-        futures = {name: threads.submit(request_json, url, "GET", path, params=query) for name, url in urls.items()}
-    responses, failures = {}, {}
-    for name, future in futures.items():
-        try:
-            responses[name] = future.result()
-        except UnavailableError as error:
-            failures[name] = error
-        except ApiResponseError as error:
-            if error.details["status"] != "404":
-                raise
-    return responses, failures
-
-
 def idempotency_header(key: str = "") -> dict[str, str]:
     """Return an `Idempotency-Key` HTTP header with the value `key`, or with a new key if `key` is empty."""
     from dockyard.runtime.clock import IdGenerator, SystemClock
@@ -170,6 +160,8 @@ def request_json(
     base_url: str, method: str, path: str, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS, **request: Any
 ) -> dict[str, Any]:
     """Send one HTTP request to a service and return the decoded JSON response.
+
+    `request` is passed to httpx. Pass `headers=platform.auth_headers(...)` to send a token. Redirects are not followed.
 
     Raises:
         ApiResponseError: If the service responds with an error status.

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, parse_api_error, request_json
+from dockyard_cli.admin_api import AdminApi
+from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, parse_api_error
 from dockyard_cli.client_tls import tls_verify
 from dockyard_cli.coordinators import TRANSACTIONS_PATH, transaction_path
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
@@ -51,12 +52,12 @@ def parse_filters(where: list[str]) -> dict[str, str]:
     return filters
 
 
-def find_transactions(base_url: str, state: str, filters: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+def find_transactions(api: AdminApi, state: str, filters: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Yield a coordinator's unfinished transactions that match all filters, oldest first, reading page by page."""
     token = ""
     while True:
         query = {"state": state, "page_size": str(PAGE_SIZE), "page_token": token}
-        page = request_json(base_url, "GET", TRANSACTIONS_PATH, params=query)
+        page = api.get(TRANSACTIONS_PATH, query)
         yield from (tx for tx in page["transactions"] if all(FILTERS[name](tx, text) for name, text in filters.items()))
         if not (token := page["next_page_token"]):
             return
@@ -64,7 +65,7 @@ def find_transactions(base_url: str, state: str, filters: Mapping[str, str]) -> 
 
 def run_bulk_action(
     action_type: str,
-    coordinators: Sequence[str],
+    coordinators: Sequence[AdminApi],
     where: list[str],
     body: dict[str, Any],
     key: str,
@@ -81,13 +82,13 @@ def run_bulk_action(
     import httpx
 
     state, filters = STATE_BY_ACTION.get(action_type, "parked"), parse_filters(where)
-    matches = list(islice(((url, tx) for url in coordinators for tx in find_transactions(url, state, filters)), limit))
+    matches = list(islice(((api, tx) for api in coordinators for tx in find_transactions(api, state, filters)), limit))
     if dry_run:
         outcomes = [{**_summarise(tx), "outcome": f"would {action_type}"} for _, tx in matches]
     else:
-        client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(coordinators[0]))
+        client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(coordinators[0].url))
         with client, ThreadPoolExecutor(CONCURRENCY) as pool:
-            futures = [pool.submit(_apply_action, client, url, action_type, tx, body, key) for url, tx in matches]
+            futures = [pool.submit(_apply_action, client, api, action_type, tx, body, key) for api, tx in matches]
             try:
                 outcomes = [future.result() for future in futures]
             finally:
@@ -107,14 +108,16 @@ def run_bulk_action(
 
 
 def _apply_action(
-    client: "httpx.Client", base_url: str, action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
+    client: "httpx.Client", api: AdminApi, action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
 ) -> dict[str, Any]:
     import httpx
 
     transaction_id = tx["transaction_id"]
     try:
-        url = f"{base_url}{transaction_path(transaction_id)}/{action_type}"
-        response = client.post(url, json=body, headers={IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"})
+        url = f"{api.url}{transaction_path(transaction_id)}/{action_type}"
+        response = client.post(
+            url, json=body, headers={**api.headers, IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"}
+        )
     except httpx.HTTPError as error:
         return {**_summarise(tx), "error": f"no response: {error}"}
     if response.is_success:

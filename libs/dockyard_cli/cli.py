@@ -37,7 +37,7 @@ RICH_HELP_WIDTH_MIN = 80
 # The sections of `dockyard --help` and their commands, in display order. Unlisted commands go under "Commands".
 HELP_SECTIONS: Mapping[str, Sequence[str]] = {
     "Run the platform": ("up", "down", "restart", "status", "install-servers"),
-    "Use the services": ("call",),
+    "Use the services": ("token", "call"),
     "Inspect": ("logs", "trace", "audit"),
     "Repair": ("tx", "dead-letters", "rebuild-projection"),
     "Prepare a deployment": ("migration", "secrets", "databases"),

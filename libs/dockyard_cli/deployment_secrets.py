@@ -12,7 +12,7 @@ import secrets
 import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 
@@ -20,6 +20,7 @@ import msgspec
 
 from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
+from dockyard_cli.credentials import load_issuer
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
@@ -31,6 +32,7 @@ from dockyard_cli.local.database_provisioning import (
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform import ServiceAddress
 from dockyard_cli.local.redis import new_namespace
+from dockyard_cli.peer_secrets import complete_peer_secrets
 from dockyard_cli.plugins import Secrets
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
 from dockyard_cli.remote_deployment import RemoteDeployment
@@ -39,6 +41,9 @@ from dockyard_cli.system import System
 # Subdirectories for the infrastructure and for the CLI ("tools").
 NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
 TARGET_FILE = "target.json"
+PEER_SECRETS_FILE = "peer_secrets"
+# The public key. The private key is only in the target file.
+DEVELOPMENT_KEY_FILE = "auth_development_key"
 # The certificate and private key of the CA that signs all other certificates.
 CA_KEY_PAIR_FILE = "authority.pem"
 # The PostgreSQL admin URL. It is stored next to the password file and contains the same password.
@@ -140,7 +145,44 @@ class SecretsDirectory:
                 self._get_or_create(created, name, "redis_url", f"redis://:{quote(redis_password)}@{servers.redis}/0")
                 self._get_or_create(created, name, "redis_namespace", namespace)
         self._get_or_create(created, TOOLS, TARGET_FILE, _build_target_json(self._system, urls))
-        return created
+        return created + self._add_peer_secrets()
+
+    def _add_peer_secrets(self) -> list[Path]:
+        """Give every pair of gRPC peers a secret, keeping the existing ones, and return the files written."""
+        paths = {name: self._directory / name / PEER_SECRETS_FILE for name in self._system.services}
+        existing = {name: self._read_peer_secrets(name) for name, path in paths.items() if path.exists()}
+        return [
+            _write_atomically(paths[name], msgspec.json.encode(values).decode())
+            for name, values in complete_peer_secrets(self._system, existing).items()
+            if values != existing.get(name)
+        ]
+
+    def _read_peer_secrets(self, service: str) -> dict[str, str]:
+        try:
+            return msgspec.json.decode(self._read(service, PEER_SECRETS_FILE), type=dict[str, str])
+        except msgspec.MsgspecError:
+            raise HostEnvironmentError(
+                f"{self._directory / service / PEER_SECRETS_FILE} is not a JSON object of secrets by service name: "
+                "restore it, or delete it to generate it again"
+            ) from None
+
+    def create_development_key(self) -> list[Path]:
+        """Create the key pair for development tokens unless it exists, and return the files written.
+
+        Call `generate` first. The private key goes into the CLI's target file, and each service gets the public key.
+        """
+        with self._lock():
+            created, target_path = [], self._directory / TOOLS / TARGET_FILE
+            target = RemoteDeployment.from_file(target_path)
+            issuer = load_issuer(target.development_key)
+            if not target.development_key:
+                content = msgspec.json.encode(replace(target, development_key=issuer.private_key))
+                created.append(_write_atomically(target_path, content.decode()))
+            for name in self._system.services:
+                path = self._directory / name / DEVELOPMENT_KEY_FILE
+                if not path.exists() or self._read(name, DEVELOPMENT_KEY_FILE) != issuer.public_key.strip():
+                    created.append(_write_atomically(path, issuer.public_key))
+            return created
 
     def _parse_redis_password(self, settings: str) -> str:
         match = re.search(r"^requirepass (\S+)", settings, re.MULTILINE)

@@ -1,7 +1,7 @@
 """A gRPC client that discovers methods through server reflection, like grpcurl, and needs no generated code."""
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 import grpc
@@ -15,6 +15,8 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
+from dockyard_cli.api_client import TOKEN_ERROR_CODES
+from dockyard_cli.credentials import describe_token_problem
 
 CALL_TIMEOUT_SECONDS = 65.0
 CONNECT_TIMEOUT_SECONDS = 5.0
@@ -30,7 +32,9 @@ class GrpcCallError(DockyardError):
         self.status = status
 
     def __str__(self) -> str:
-        return " ".join((f"{self.code}: {self.message}", *self.details.values()))
+        text = " ".join((f"{self.code}: {self.message}", *self.details.values()))
+        reasons = {detail.get("reason") for detail in self.status.get("details", ())}
+        return text if reasons.isdisjoint(TOKEN_ERROR_CODES) else f"{text}; {describe_token_problem()}"
 
 
 class ReflectionClient:
@@ -51,8 +55,8 @@ class ReflectionClient:
         for service in sorted(self._database.get_services()):
             yield from (f"{service}/{method}" for method in self._pool.FindServiceByName(service).methods_by_name)
 
-    def call(self, name: str, request: str) -> dict[str, Any]:
-        """Call a unary gRPC method with a JSON request, and return the response as a dictionary.
+    def call(self, name: str, request: str, metadata: Sequence[tuple[str, str]] = ()) -> dict[str, Any]:
+        """Call a unary gRPC method with a JSON request and metadata, and return the response as a dictionary.
 
         Raises:
             InvalidRequestError: If the JSON does not match the method's request type.
@@ -72,7 +76,7 @@ class ReflectionClient:
             response_deserializer=GetMessageClass(method.output_type).FromString,
         )
         try:
-            response = invoke(message, timeout=CALL_TIMEOUT_SECONDS)
+            response = invoke(message, timeout=CALL_TIMEOUT_SECONDS, metadata=metadata)
         except grpc.RpcError as error:
             raise GrpcCallError(_error_to_dict(error)) from error
         return json_format.MessageToDict(response, preserving_proto_field_name=True)

@@ -8,6 +8,8 @@ if TYPE_CHECKING:
     import typer
     from rich.console import RenderableType
 
+    from dockyard_cli.remote_deployment import PlatformEndpoints
+
 # Values of secret settings, by service name and then by setting name.
 Secrets = Mapping[str, Mapping[str, str]]
 
@@ -23,9 +25,9 @@ class Plugin:
         description: The first line of `dockyard --help`.
         commands: Functions that receive the Typer application and add commands to it.
         help_sections: Command names by heading of `dockyard --help`. A built-in heading is extended.
-        seed: Loads sample data after `dockyard up` has started the services. Receives their base URLs by name, and must
-            be safe to repeat.
-        next_steps: Receives the same URLs and returns what `dockyard up` prints after seeding.
+        seed: Loads sample data after `dockyard up` has started the services, and must be safe to repeat. Receives the
+            platform, which has the services' `urls` and provides `auth_headers`.
+        next_steps: Receives the platform and returns what `dockyard up` prints after seeding.
         secrets: Functions that each generate values that belong together, such as a key pair, in the form
             `{service: {setting: value}}`. `dockyard up` and `dockyard secrets create` store the first result and pass
             each value only to its service.
@@ -34,6 +36,6 @@ class Plugin:
     description: str = ""
     commands: Sequence[Callable[["typer.Typer"], None]] = ()
     help_sections: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    seed: Callable[[Mapping[str, str]], Awaitable[object]] | None = None
-    next_steps: Callable[[Mapping[str, str]], "RenderableType"] | None = None
+    seed: Callable[["PlatformEndpoints"], Awaitable[object]] | None = None
+    next_steps: Callable[["PlatformEndpoints"], "RenderableType"] | None = None
     secrets: Sequence[Callable[[], Secrets]] = ()

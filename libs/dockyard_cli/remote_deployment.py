@@ -4,20 +4,26 @@ The file lists the address of each service and, for the audit, its database URL:
 
     {"services": {"trips": {"host": "trips", "http_port": 8201, "grpc_port": 9201, "admin_url": "http://…"}, …},
      "database_urls": {"trips": "postgresql://…", …}}
+
+The optional field `development_key` is the private key with which the CLI signs tokens for a development deployment.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import msgspec
 
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
 from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.credentials import TokenSource
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.platform import ServiceAddress
 from dockyard_cli.system import System
+
+if TYPE_CHECKING:
+    from dockyard.auth import DevelopmentIssuer
 
 T = TypeVar("T")
 
@@ -39,7 +45,7 @@ class AdminUrlMap(dict[str, str]):
 
 
 class PlatformEndpoints(Protocol):
-    """Protocol for a local or remote platform that exposes its addresses and database URLs by service name."""
+    """A local or remote platform: its addresses and database URLs by service name, and tokens for its APIs."""
 
     @property
     def urls(self) -> Mapping[str, str]: ...
@@ -49,10 +55,21 @@ class PlatformEndpoints(Protocol):
     def addresses(self) -> Mapping[str, ServiceAddress]: ...
     @property
     def database_urls(self) -> Mapping[str, str]: ...
+    @property
+    def has_development_key(self) -> bool: ...
+    @property
+    def issuer(self) -> "DevelopmentIssuer":
+        """The signer of development tokens. Raises `HostEnvironmentError` if the platform has no development key."""
+
+    def token(self, subject: str, *scopes: str) -> str:
+        """Return DOCKYARD_TOKEN if it is set, or else a development token. An empty subject means the OS user."""
+
+    def auth_headers(self, subject: str, *scopes: str) -> dict[str, str]:
+        """Return an HTTP header with the result of `token`. Its items are also valid gRPC metadata."""
 
 
 @dataclass(frozen=True, slots=True)
-class RemoteDeployment:
+class RemoteDeployment(TokenSource):
     """The service addresses and database URLs of a deployed platform, loaded from the `--target` JSON file.
 
     The CLI can call its services but cannot stop its processes.
@@ -60,6 +77,10 @@ class RemoteDeployment:
 
     services: dict[str, ServiceAddress]
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
+    development_key: str = field(default="", repr=False)
+
+    def _read_development_key(self) -> str:
+        return self.development_key
 
     @property
     def addresses(self) -> Mapping[str, ServiceAddress]:

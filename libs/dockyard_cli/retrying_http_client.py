@@ -32,9 +32,11 @@ class RetryingHttpClient:
         """Send a GET request to a service and return the JSON response. `options` are passed to httpx."""
         return await self._request(service, "GET", path, **options)
 
-    async def post(self, service: str, path: str, body: Any = None) -> Any:
+    async def post(self, service: str, path: str, body: Any = None, *, headers: Mapping[str, str] | None = None) -> Any:
         """Send a POST request to a service and return the JSON response. All retries use one idempotency key."""
-        return await self._request(service, "POST", path, json=body, headers=idempotency_header())
+        return await self._request(
+            service, "POST", path, json=body, headers={**idempotency_header(), **(headers or {})}
+        )
 
     async def pause(self) -> bool:
         """Sleep before a retry or poll and return True, or return False at once if the client's deadline has passed."""
@@ -64,10 +66,14 @@ class RetryingHttpClient:
 
 @asynccontextmanager
 async def open_client(
-    urls: Mapping[str, str], clock: Clock, timeout_seconds: float
+    urls: Mapping[str, str], clock: Clock, timeout_seconds: float, *, headers: Mapping[str, str] | None = None
 ) -> AsyncIterator[RetryingHttpClient]:
-    """Open an HTTP client for the services at `urls` that retries failures until `timeout_seconds` from now."""
+    """Open an HTTP client for the services at `urls` that retries failures until `timeout_seconds` from now.
+
+    Every request has the `headers`, such as those from `PlatformEndpoints.auth_headers`.
+    """
     async with httpx.AsyncClient(
+        headers=headers,
         timeout=REQUEST_TIMEOUT_SECONDS,
         trust_env=False,
         verify=tls_verify(max(urls.values(), key=lambda url: url.startswith("https:"))),

@@ -31,6 +31,7 @@ FILE_ENV = "DOCKYARD_SYSTEM"
 FIRST_DEFAULT_PORT = 8201
 ADMIN_PORT_DISTANCE = 20
 GRPC_PORT_DISTANCE = 1000
+INTERNAL_GRPC_PORT_DISTANCE = 1010
 # A name becomes part of environment variables and of PostgreSQL identifiers, which are limited to 63 characters.
 NAME_PATTERN = re.compile(r"[a-z][a-z0-9_]{0,27}")
 # Log files and directories of secrets have these names.
@@ -52,6 +53,7 @@ class ServiceSpec:
         admin_http_port: The port of the admin REST API and the metrics.
         grpc_port: The port of the gRPC API, or 0 if there is none.
         admin_grpc_port: The port of the admin gRPC API, or 0 if there is none.
+        internal_grpc_port: The port of the gRPC API for other services, or 0 if there is none.
         uses_redis: True if the service needs Redis.
         peers: The services that it calls over gRPC.
         http_peers: The services that it calls over HTTP.
@@ -65,6 +67,7 @@ class ServiceSpec:
     admin_http_port: int
     grpc_port: int = 0
     admin_grpc_port: int = 0
+    internal_grpc_port: int = 0
     uses_redis: bool = True
     peers: tuple[str, ...] = ()
     http_peers: tuple[str, ...] = ()
@@ -87,6 +90,11 @@ class ServiceSpec:
         return f"{HOST}:{self.grpc_port}"
 
     @property
+    def internal_grpc_address(self) -> str:
+        """The `host:port` of the service's gRPC API for other services on this machine."""
+        return f"{HOST}:{self.internal_grpc_port}"
+
+    @property
     def admin_url(self) -> str:
         """The base URL of the service's admin REST API on this machine."""
         return f"http://{HOST}:{self.admin_http_port}"
@@ -102,9 +110,14 @@ class ServiceSpec:
         return self._label_ports({self.admin_http_port: "admin HTTP", self.admin_grpc_port: "admin gRPC"})
 
     @property
+    def internal_ports(self) -> Mapping[int, str]:
+        """The service's enabled ports for other services, each mapped to a label such as "hotels internal gRPC"."""
+        return self._label_ports({self.internal_grpc_port: "internal gRPC"})
+
+    @property
     def ports(self) -> Mapping[int, str]:
-        """All enabled ports of the service, public and admin, each mapped to a label."""
-        return {**self.public_ports, **self.admin_ports}
+        """All enabled ports of the service, public, admin and internal, each mapped to a label."""
+        return {**self.public_ports, **self.admin_ports, **self.internal_ports}
 
     def _label_ports(self, ports: Mapping[int, str]) -> Mapping[int, str]:
         return {port: f"{self.name} {purpose}" for port, purpose in ports.items() if port}
@@ -124,6 +137,7 @@ class ServiceSpec:
             admin_http_port=self.admin_http_port + offset,
             grpc_port=self.grpc_port and self.grpc_port + offset,
             admin_grpc_port=self.admin_grpc_port and self.admin_grpc_port + offset,
+            internal_grpc_port=self.internal_grpc_port and self.internal_grpc_port + offset,
         )
 
 
@@ -134,12 +148,14 @@ class System:
     The file has one table `[services.NAME]` per service. All keys are optional:
 
     - `peers`: The services that this one calls over gRPC, such as a coordinator's participants. Both sides get each
-      other's address in `settings.peers`, because a participant asks its coordinator about expired holds.
+      other's address in `settings.peers`, because a participant asks its coordinator about expired holds. A service
+      accepts commands only from the services that list it here.
     - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
     - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`.
     - `package`: The package whose module `main` declares the service. Defaults to the service's name.
     - `port`: The port of the REST API. Defaults to 8201, 8202 and so on. The admin API listens on this port plus 20,
-      gRPC on this port plus 1000, and the admin gRPC API on this port plus 1020.
+      gRPC on this port plus 1000, gRPC for other services on this port plus 1010, and the admin gRPC API on this port
+      plus 1020.
     - `grpc`, `redis`: `false` if the service has no gRPC API, or needs no Redis.
     - `settings`: Default values of the service's settings, such as `{log_level = "DEBUG"}`.
     - `environment`: Default values of other environment variables.
@@ -194,9 +210,13 @@ class System:
         """Return the services by name, with `port_offset` added to every port."""
         return {name: service.with_port_offset(port_offset) for name, service in self.services.items()}
 
+    def callers(self, name: str) -> Sequence[str]:
+        """Return the services that may call a service's internal gRPC port: those that list it in `peers`."""
+        return [caller.name for caller in self.services.values() if name in caller.peers]
+
     def grpc_peers(self, name: str) -> Sequence[str]:
         """Return the services whose gRPC address a service gets: those that it calls, and those that call it."""
-        callers = (caller.name for caller in self.services.values() if name in caller.peers and caller.grpc_port)
+        callers = (caller for caller in self.callers(name) if self.services[caller].grpc_port)
         return [*dict.fromkeys((*self.services[name].peers, *callers))]
 
     def callers_first(self) -> Iterator[Sequence[str]]:
@@ -335,7 +355,8 @@ def _parse_services(tables: Mapping[str, _ServiceTable]) -> dict[str, ServiceSpe
 
 
 def _default_port(used: Collection[int]) -> int:
-    distances = (0, ADMIN_PORT_DISTANCE, GRPC_PORT_DISTANCE, GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE)
+    grpc_distances = (GRPC_PORT_DISTANCE, INTERNAL_GRPC_PORT_DISTANCE, GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE)
+    distances = (0, ADMIN_PORT_DISTANCE, *grpc_distances)
     return next(port for port in count(FIRST_DEFAULT_PORT) if all(port + step not in used for step in distances))
 
 
@@ -350,6 +371,7 @@ def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
         admin_http_port=port + ADMIN_PORT_DISTANCE,
         grpc_port=port + GRPC_PORT_DISTANCE if table.grpc else 0,
         admin_grpc_port=port + GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE if table.grpc else 0,
+        internal_grpc_port=port + INTERNAL_GRPC_PORT_DISTANCE if table.grpc else 0,
         uses_redis=table.redis,
         peers=table.peers,
         http_peers=table.http_peers,

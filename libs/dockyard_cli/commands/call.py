@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli.api_client import find_platform
+from dockyard_cli.api_client import ScopesOption, find_platform, find_platform_at
 from dockyard_cli.client_tls import load_client_certificates
+from dockyard_cli.credentials import TOKEN_ENV, bearer_headers, environment_token
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_result
 
 if TYPE_CHECKING:
@@ -24,11 +25,16 @@ def call(
     address: Annotated[str, typer.Argument(help="Name of a service, or a server address such as 127.0.0.1:9201.")],
     method: Annotated[str, typer.Argument(help="Method as package.Service/Method. Omit it to list all methods.")] = "",
     request: Annotated[str, typer.Argument(help="Request message as JSON.")] = "{}",
+    user: Annotated[
+        str, typer.Option("--as", metavar="NAME", help="The user to call as. Defaults to your login name.")
+    ] = "",
+    scopes: ScopesOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Call a gRPC method with a JSON request.
 
-    Uses server reflection to discover the message types, and prints the response as JSON.
+    Uses server reflection to discover the message types, and prints the response as JSON. Sends the token in
+    DOCKYARD_TOKEN if that is set. Otherwise a service of the platform in --home gets a development token.
     """
     import grpc
 
@@ -37,6 +43,7 @@ def call(
 
     if address.isidentifier():
         address = _find_address(home, address)
+    token = _choose_token(home, address, user, scopes or []) if method else ""
     certificates = load_client_certificates()
     with (
         grpc.secure_channel(address, certificates.for_grpc_client(), [GRPC_NO_PROXY])
@@ -45,7 +52,7 @@ def call(
     ) as channel:
         client = ReflectionClient(channel, address)
         if method:
-            response = client.call(method, request)
+            response = client.call(method, request, tuple(bearer_headers(token).items()))
             print_result(
                 response,
                 as_json,
@@ -60,7 +67,23 @@ def _find_address(home: Path, service: str) -> str:
     addresses = {name: item for name, item in find_platform(home).addresses.items() if item.grpc_port}
     if service not in addresses:
         raise typer.BadParameter(f"{service} is not HOST:PORT or one of {', '.join(addresses)}")
-    return f"{addresses[service].host}:{addresses[service].grpc_port}"
+    return addresses[service].grpc_address
+
+
+def _choose_token(home: Path, address: str, user: str, scopes: Sequence[str]) -> str:
+    """Return the token to send to an address, or an empty string to call without one."""
+    is_requested = bool(user or scopes)
+    if token := environment_token():
+        if is_requested:
+            raise typer.BadParameter(f"--as and --scope cannot change the token in {TOKEN_ENV}: unset it")
+        return token
+    platform = find_platform_at(home, address)
+    if platform is None and is_requested:
+        raise typer.BadParameter(
+            f"{address} is not a service of the platform in {home}, so it gets no development token: "
+            f"check --home, or set {TOKEN_ENV} instead of --as and --scope"
+        )
+    return platform.token(user, *scopes) if platform and (is_requested or platform.has_development_key) else ""
 
 
 def _render_lines(lines: Sequence[str]) -> "RenderableType":

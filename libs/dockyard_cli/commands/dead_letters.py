@@ -7,7 +7,8 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli.api_client import find_admin_urls, find_platform, query_services, request_json
+from dockyard_cli.admin_api import OPERATOR, AdminApi, find_admin_apis, query_services
+from dockyard_cli.api_client import find_platform
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -24,9 +25,6 @@ if TYPE_CHECKING:
 
 ServiceArgument = Annotated[str, typer.Argument(help="Name of the consuming service.")]
 IdArgument = Annotated[str, typer.Argument(help="Message id, as shown by `dockyard dead-letters list`.")]
-OperatorOption = Annotated[
-    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Your name, recorded with the action.")
-]
 ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
 
 
@@ -47,7 +45,7 @@ def list_messages(
 ) -> None:
     """List all services' failed (dead-lettered) and deferred messages."""
     query = {"state": state, "page_size": str(limit)}
-    pages, failures = query_services(find_admin_urls(home), "/v1/messages", query)
+    pages, failures = query_services(find_admin_apis(home), "/v1/messages", query)
     messages = [{"service": service, **message} for service, page in pages.items() for message in page["messages"]]
     unreachable = [*failures]
     print_result(
@@ -61,7 +59,6 @@ def retry(
     home: HomeOption,
     service: ServiceArgument,
     message_id: IdArgument,
-    operator: OperatorOption,
     reason: ReasonOption,
     as_json: JsonOption = False,
 ) -> None:
@@ -69,54 +66,44 @@ def retry(
 
     Once it is applied, the deferred messages with the same ordering key are processed.
     """
-    _apply_action(home, service, message_id, "retry", {"operator": operator, "justification": reason}, as_json)
+    _apply_action(home, service, message_id, "retry", {"justification": reason}, as_json)
 
 
 def skip(
     home: HomeOption,
     service: ServiceArgument,
     message_id: IdArgument,
-    operator: OperatorOption,
     reason: ReasonOption,
     evidence: Annotated[str, typer.Option(help="Evidence that the message is safe to skip.")],
     as_json: JsonOption = False,
 ) -> None:
     """Permanently skip a message that a consumer failed to apply (a dead letter).
 
-    The message is recorded with the operator, the reason and the evidence.
+    The message is recorded with your token's subject, the reason and the evidence.
     """
-    _apply_action(
-        home,
-        service,
-        message_id,
-        "skip",
-        {"operator": operator, "justification": reason, "evidence": evidence},
-        as_json,
-    )
+    _apply_action(home, service, message_id, "skip", {"justification": reason, "evidence": evidence}, as_json)
 
 
 def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
     """List operators' retries and skips of a service's messages, newest first."""
-    page = request_json(_admin_url(home, service), "GET", "/v1/messages/actions")
+    page = _admin_api(home, service).get("/v1/messages/actions")
     print_result(page, as_json, lambda: _actions_table(page["actions"]))
 
 
 def _apply_action(
     home: Path, service: str, message_id: str, action_type: str, body: dict[str, str], as_json: bool
 ) -> None:
-    action = request_json(
-        _admin_url(home, service), "POST", f"/v1/messages/{quote(message_id, safe='')}/{action_type}", json=body
-    )
+    action = _admin_api(home, service).post(f"/v1/messages/{quote(message_id, safe='')}/{action_type}", body)
     print_result(action, as_json, lambda: _actions_table([action]))
 
 
-def _admin_url(home: Path, service: str) -> str:
+def _admin_api(home: Path, service: str) -> AdminApi:
     from dockyard.errors import InvalidRequestError
 
     platform = find_platform(home)
     if service not in platform.addresses:
         raise InvalidRequestError(f"unknown service {service}: choose one of {', '.join(platform.addresses)}")
-    return platform.admin_urls[service]
+    return AdminApi(platform.admin_urls[service], platform.auth_headers("", OPERATOR))
 
 
 def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> "RenderableType":

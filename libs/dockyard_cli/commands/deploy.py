@@ -39,6 +39,10 @@ def create_secrets(
     tls: Annotated[
         bool, typer.Option("--tls", help="Also issue TLS certificates. Every run replaces them with new ones.")
     ] = False,
+    development_key: Annotated[
+        bool,
+        typer.Option("--development-key", help="Also create the key for `dockyard token`. Never use it in production."),
+    ] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Generate a deployment's missing passwords and keys.
@@ -48,13 +52,12 @@ def create_secrets(
     from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 
     secrets = SecretsDirectory(directory, System.find())
-    created = [
-        str(path)
-        for path in (
-            *secrets.generate(PostgresAndRedisAddresses(postgres, redis)),
-            *(secrets.issue_certificates() if tls else ()),
-        )
-    ]
+    paths = (
+        *secrets.generate(PostgresAndRedisAddresses(postgres, redis)),
+        *(secrets.create_development_key() if development_key else ()),
+        *(secrets.issue_certificates() if tls else ()),
+    )
+    created = [*dict.fromkeys(map(str, paths))]
     print_result(
         {"directory": str(directory), "created": created}, as_json, lambda: f"{len(created)} new secrets in {directory}"
     )

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dockyard_cli.api_client import not_running_message
+from dockyard_cli.credentials import TOKEN_ENV, environment_token
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -118,22 +119,33 @@ def up(
     if not (detach or platform.is_up()):
         _run_foreground(platform, options, plugin, as_json)
     elif platform.up(options, report=_print_progress):
-        seeded = asyncio.run(_seed(platform, plugin))
-        _print_started(platform, as_json, seeded_by=plugin if seeded else None)
+        seeded = asyncio.run(_seed(platform, options, plugin))
+        _print_started(platform, options, as_json, seeded_by=plugin if seeded else None)
     else:
         for service in overrides:
             for process in platform.replicas(service):
                 platform.restart(process, environ=options.environ[service])
-        _print_started(platform, as_json, already_up=True)
+        _print_started(platform, options, as_json, already_up=True)
 
 
-async def _seed(platform: "LocalPlatform", plugin: Plugin) -> bool:
-    """Load the plugin's sample data. Return False if it has none."""
+async def _seed(platform: "LocalPlatform", options: "PlatformOptions", plugin: Plugin) -> bool:
+    """Load the plugin's sample data. Return False if it has none, or if there is no token to load it with."""
     if plugin.seed is None:
         return False
+    if _services_with_issuer(options) and not environment_token():
+        _print_progress(f"skipping the sample data: with an identity provider, loading it needs {TOKEN_ENV}")
+        return False
     _print_progress("loading the sample data")
-    await plugin.seed(platform.urls)
+    await plugin.seed(platform)
     return True
+
+
+def _services_with_issuer(options: "PlatformOptions") -> list[str]:
+    """Return the services that accept an identity provider's tokens instead of development tokens."""
+    from dockyard_cli.local.service_config import has_issuer
+
+    services = options.system.services
+    return [name for name, service in services.items() if has_issuer(service, options.environ.get(name, {}))]
 
 
 def _parse_settings(items: list[str], system: System) -> dict[str, dict[str, str]]:
@@ -189,11 +201,11 @@ def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", plugi
     async def report_ready(ready: asyncio.Event) -> None:
         await ready.wait()
         try:
-            seeded = await _seed(platform, plugin)
+            seeded = await _seed(platform, options, plugin)
         except DockyardError as error:
             seeded = False
             _print_progress(f"the platform is up, but seeding failed: {error}")
-        _print_started(platform, as_json, seeded_by=plugin if seeded else None)
+        _print_started(platform, options, as_json, seeded_by=plugin if seeded else None)
 
     async def run() -> None:
         ready = asyncio.Event()
@@ -210,7 +222,7 @@ def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", plugi
             asyncio.run(run())
         except* AlreadyRunningError:
             platform.up(options)
-            _print_started(platform, as_json, already_up=True)
+            _print_started(platform, options, as_json, already_up=True)
 
 
 def _print_progress(message: str) -> None:
@@ -218,11 +230,17 @@ def _print_progress(message: str) -> None:
 
 
 def _print_started(
-    platform: "LocalPlatform", as_json: bool, *, already_up: bool = False, seeded_by: Plugin | None = None
+    platform: "LocalPlatform",
+    options: "PlatformOptions",
+    as_json: bool,
+    *,
+    already_up: bool = False,
+    seeded_by: Plugin | None = None,
 ) -> None:
     from rich.console import Group
 
     from dockyard_cli.client_tls import with_admin_scheme
+    from dockyard_cli.tables import PlainTextLine
 
     value = {
         "home": str(platform.home.path),
@@ -238,8 +256,17 @@ def _print_started(
             if name in platform.state.running
         },
     }
-    hints = [seeded_by.next_steps(platform.urls)] if seeded_by and seeded_by.next_steps else []
-    print_result(value, as_json, lambda: Group(_urls_table(value), *hints))
+    hints = [seeded_by.next_steps(platform)] if seeded_by and seeded_by.next_steps else []
+    print_result(value, as_json, lambda: Group(_urls_table(value), *map(PlainTextLine, _token_notes(options)), *hints))
+
+
+def _token_notes(options: "PlatformOptions") -> "Iterator[str]":
+    """Yield the lines that tell the user how to get a token for the services."""
+    with_issuer = _services_with_issuer(options)
+    if len(with_issuer) < len(options.system.services):
+        yield "Requests need the header `Authorization: Bearer $TOKEN`. Get one with: TOKEN=$(dockyard token NAME)"
+    if with_issuer:
+        yield f"Tokens for {', '.join(with_issuer)} come from your identity provider. The CLI reads {TOKEN_ENV}."
 
 
 def _urls_table(value: dict[str, Any]) -> "ResponsiveTable":

@@ -8,14 +8,8 @@ from urllib.parse import quote
 import typer
 
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard_cli.api_client import (
-    AdminUrlOption,
-    ApiResponseError,
-    IdempotencyKeyOption,
-    discover_services,
-    idempotency_header,
-    request_json,
-)
+from dockyard_cli.admin_api import AdminApi, admin_api_at, discover_services
+from dockyard_cli.api_client import AdminUrlOption, ApiResponseError, IdempotencyKeyOption, idempotency_header
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 
 PROJECTIONS_PATH = "/v1/projections"
@@ -45,9 +39,9 @@ def rebuild_projection(
     """
     from dockyard.runtime.clock import SystemClock
 
-    base_url, name = _find_projection(home, url, name)
+    api, name = _find_projection(home, url, name)
     clock, started_at = SystemClock(), SystemClock().monotonic()
-    for progress in _poll_rebuild(base_url, name, idempotency_header(key)):
+    for progress in _poll_rebuild(api, name, idempotency_header(key)):
         if not progress["is_done"]:
             caught_up = progress["position"] >= progress["newest"]
             suffix = "; waiting for queries on the old read model to finish" if caught_up else ""
@@ -56,21 +50,22 @@ def rebuild_projection(
     print_result({**progress, "seconds": seconds}, as_json, lambda: _render(progress, seconds))
 
 
-def _find_projection(home: Path, url: str, name: str) -> tuple[str, str]:
-    """Return the admin URL of the service that has the named projection, or the only projection, and its name."""
+def _find_projection(home: Path, url: str, name: str) -> tuple[AdminApi, str]:
+    """Return the admin API of the service that has the named projection, or the only projection, and its name."""
     if url:
-        lists = {url: request_json(url, "GET", PROJECTIONS_PATH)}
+        api = admin_api_at(home, url)
+        lists = {api: api.get(PROJECTIONS_PATH)}
     else:
         lists = discover_services(home, PROJECTIONS_PATH, "a projection")
-    found = [(base_url, item["name"]) for base_url, page in lists.items() for item in page["projections"]]
+    found = [(api, item["name"]) for api, page in lists.items() for item in page["projections"]]
     matches = [projection for projection in found if name in ("", projection[1])]
     if len(matches) != 1:
-        choices = ", ".join(f"`{projection} --url {base_url}`" for base_url, projection in found)
+        choices = ", ".join(f"`{projection} --url {api.url}`" for api, projection in found)
         raise InvalidRequestError(f"choose one of these projections: {choices}")
     return matches[0]
 
 
-def _poll_rebuild(base_url: str, name: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+def _poll_rebuild(api: AdminApi, name: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Repeat the request to rebuild a read model until it is done, and yield each progress response.
 
     After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
@@ -82,9 +77,7 @@ def _poll_rebuild(base_url: str, name: str, header: Mapping[str, str]) -> Iterat
     deadline, is_done = clock.monotonic(), False
     while not is_done:
         try:
-            progress = request_json(
-                base_url, "POST", f"{PROJECTIONS_PATH}/{quote(name)}/rebuild", REQUEST_TIMEOUT_SECONDS, headers=header
-            )
+            progress = api.post(f"{PROJECTIONS_PATH}/{quote(name)}/rebuild", None, header, REQUEST_TIMEOUT_SECONDS)
         except (UnavailableError, ApiResponseError) as error:
             is_transient = isinstance(error, UnavailableError) or error.details["status"] == "503"
             if not is_transient or clock.monotonic() > deadline:

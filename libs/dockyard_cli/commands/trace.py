@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli.api_client import request_json
 from dockyard_cli.coordinators import find_coordinators, find_owner, transaction_path
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
 
@@ -74,8 +73,8 @@ def _external_collector(home: Path) -> str:
 
 
 def _fetch_trace_id(home: Path, transaction_id: str) -> str:
-    base_url, path = find_owner(find_coordinators(home), transaction_id), transaction_path(transaction_id)
-    return str(request_json(base_url, "GET", f"{path}/timeline")["trace_id"])
+    api, path = find_owner(find_coordinators(home), transaction_id), transaction_path(transaction_id)
+    return str(api.get(f"{path}/timeline")["trace_id"])
 
 
 def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from dockyard_cli.admin_api import AdminApi
 from dockyard_cli.api_client import (
     IDEMPOTENCY_KEY_HEADER,
     AdminUrlOption,
@@ -13,7 +14,6 @@ from dockyard_cli.api_client import (
     IdempotencyKeyOption,
     LimitOption,
     idempotency_header,
-    request_json,
 )
 from dockyard_cli.bulk_admin_actions import WHERE_HELP, run_bulk_action
 from dockyard_cli.coordinators import TRANSACTIONS_PATH, fetch_page, find_coordinators, find_owner, transaction_path
@@ -32,9 +32,6 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="With --where: lis
 BulkLimitOption = Annotated[int, typer.Option("--limit", min=1, help="With --where: maximum matches, oldest first.")]
 ForceOption = Annotated[
     bool, typer.Option("--force", help="Proceed even if the services' records disagree. Recorded as forced.")
-]
-OperatorOption = Annotated[
-    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Your name, recorded with the action.")
 ]
 ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
 DEFAULT_BULK_LIMIT = 1000
@@ -73,9 +70,9 @@ def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "",
 
     Includes the resources that were held for it, what it is waiting for, and the actions that operators have taken.
     """
-    base_url, path = find_owner(find_coordinators(home, url), transaction_id), transaction_path(transaction_id)
-    detail = request_json(base_url, "GET", path)
-    timeline = request_json(base_url, "GET", f"{path}/timeline")
+    api, path = find_owner(find_coordinators(home, url), transaction_id), transaction_path(transaction_id)
+    detail = api.get(path)
+    timeline = api.get(f"{path}/timeline")
     print_result(
         {**detail, "timeline": timeline},
         as_json,
@@ -85,7 +82,6 @@ def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "",
 
 def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
-    operator: OperatorOption,
     reason: ReasonOption,
     transaction_id: OptionalIdArgument = "",
     key: IdempotencyKeyOption = "",
@@ -100,14 +96,11 @@ def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     A saga resumes at its stuck step.
     """
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
-    _apply_action(
-        "retry", find_coordinators(home, url), scope, {"operator": operator, "justification": reason}, as_json
-    )
+    _apply_action("retry", find_coordinators(home, url), scope, {"justification": reason}, as_json)
 
 
 def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
-    operator: OperatorOption,
     reason: ReasonOption,
     evidence: Annotated[str, typer.Option(help="Evidence that the step was completed or compensated by other means.")],
     transaction_id: OptionalIdArgument = "",
@@ -125,14 +118,13 @@ def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     Marks the step as completed, or as compensated if the saga is compensating, and sends no more commands for it. The
     request is rejected if the participant's records contradict this, unless you pass --force.
     """
-    body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
+    body = {"justification": reason, "step": step, "evidence": evidence, "force": force}
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action("skip", find_coordinators(home, url), scope, body, as_json)
 
 
 def compensate(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
-    operator: OperatorOption,
     reason: ReasonOption,
     transaction_id: OptionalIdArgument = "",
     key: IdempotencyKeyOption = "",
@@ -144,14 +136,11 @@ def compensate(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
 ) -> None:
     """Abort a transaction that has not passed its pivot, and compensate the steps that have run."""
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
-    _apply_action(
-        "compensate", find_coordinators(home, url), scope, {"operator": operator, "justification": reason}, as_json
-    )
+    _apply_action("compensate", find_coordinators(home, url), scope, {"justification": reason}, as_json)
 
 
 def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
-    operator: OperatorOption,
     reason: ReasonOption,
     transaction_id: OptionalIdArgument = "",
     evidence: Annotated[
@@ -172,13 +161,8 @@ def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     `dockyard tx compensate`.
     """
     scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
-    _apply_action(
-        "close",
-        find_coordinators(home, url),
-        scope,
-        {"operator": operator, "justification": reason, "evidence": evidence, "force": force},
-        as_json,
-    )
+    body = {"justification": reason, "evidence": evidence, "force": force}
+    _apply_action("close", find_coordinators(home, url), scope, body, as_json)
 
 
 def actions(
@@ -212,7 +196,7 @@ class TransactionSelection:
 
 
 def _apply_action(
-    action_type: str, coordinators: Sequence[str], scope: TransactionSelection, body: dict[str, Any], as_json: bool
+    action_type: str, coordinators: Sequence[AdminApi], scope: TransactionSelection, body: dict[str, Any], as_json: bool
 ) -> None:
     if bool(scope.transaction_id) == bool(scope.where):
         raise typer.BadParameter("pass either a transaction id or --where")
@@ -232,7 +216,7 @@ def _apply_action(
         )
         return
     path = f"{transaction_path(scope.transaction_id)}/{action_type}"
-    response = request_json(find_owner(coordinators, scope.transaction_id), "POST", path, json=body, headers=header)
+    response = find_owner(coordinators, scope.transaction_id).post(path, body, header)
     print_result(response, as_json, lambda: _render_transaction(response["transaction"], [response["action"]]))
 
 

@@ -19,6 +19,7 @@ from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
 from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.credentials import TokenSource, bearer_headers
 from dockyard_cli.local import control_requests, orphans, state
 from dockyard_cli.local.detached_supervisor import SupervisorArgs, launch_supervisor
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -54,8 +55,12 @@ class ServiceAddress:
     grpc_port: int
     admin_url: str = ""
 
+    @property
+    def grpc_address(self) -> str:
+        return f"{self.host}:{self.grpc_port}"
 
-class LocalPlatform:
+
+class LocalPlatform(TokenSource):
     """Handle for starting, stopping and inspecting the platform (services, PostgreSQL, Redis) on this machine.
 
     All information comes from the state file in the data directory, so any process can use the handle, not only the one
@@ -219,6 +224,20 @@ class LocalPlatform:
     @property
     def redis_namespace(self) -> str:
         return self.state.persistent.redis_namespace
+
+    def _read_development_key(self) -> str:
+        return self.state.persistent.development_key
+
+    def peer_metadata(self, caller: str, callee: str) -> tuple[tuple[str, str], ...]:
+        """Return the gRPC metadata with which the service `caller` calls the internal port of the service `callee`.
+
+        Raises:
+            NotFoundError: If neither service lists the other in `peers`.
+        """
+        secret = self.state.persistent.peer_secrets.get(caller, {}).get(callee)
+        if secret is None:
+            raise NotFoundError(f"{caller} and {callee} are not gRPC peers, so they share no secret")
+        return tuple(bearer_headers(secret).items())
 
     def environment(self, name: str) -> dict[str, str]:
         """Return the environment variables that the supervisor sets for a service process."""

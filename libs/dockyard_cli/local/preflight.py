@@ -5,9 +5,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
+from dockyard_cli.credentials import load_issuer
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.state import PersistentPortsAndSecrets
+from dockyard_cli.peer_secrets import complete_peer_secrets
 from dockyard_cli.plugins import Plugin
+from dockyard_cli.system import System
 
 
 def with_secrets(
@@ -20,6 +23,17 @@ def with_secrets(
         for service, values in generate().items():
             settings[service] = {**values, **settings.get(service, {})}
     return replace(persistent, role_passwords=passwords, secret_settings=settings)
+
+
+def with_credentials(persistent: PersistentPortsAndSecrets, system: System) -> PersistentPortsAndSecrets:
+    """Return the platform's saved secrets, generating the development key and any peer secret that is missing."""
+    issuer = load_issuer(persistent.development_key)
+    return replace(
+        persistent,
+        peer_secrets=complete_peer_secrets(system, persistent.peer_secrets),
+        development_key=issuer.private_key,
+        development_public_key=issuer.public_key,
+    )
 
 
 async def check_redis(url: str, namespace: str) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
+from dockyard_cli.credentials import TOKEN_ENV
 from dockyard_cli.local import postgres, redis
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -252,11 +253,11 @@ def service_spec(
 
 
 def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment for a child process, without the server admin URLs and OTEL_SERVICE_NAME.
+    """Return the environment for a child process, without server admin URLs, the user's token and OTEL_SERVICE_NAME.
 
     The loopback addresses are added to `no_proxy`.
     """
-    hidden = (POSTGRES_URL_ENV, REDIS_URL_ENV, "OTEL_SERVICE_NAME")
+    hidden = (POSTGRES_URL_ENV, REDIS_URL_ENV, TOKEN_ENV, "OTEL_SERVICE_NAME")
     visible = {name: value for name, value in environ.items() if name not in hidden}
     # The trace exporter must reach the local receiver directly.
     return visible | {"no_proxy": no_proxy_with_loopback(environ)}

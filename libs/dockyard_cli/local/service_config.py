@@ -14,6 +14,7 @@ PORT_OFFSET_MAX = 50_000
 FREE_OFFSET_MAX = 23_000
 # Instances whose offsets differ by at least this much share no ports.
 PORT_OFFSET_STEP = 40
+PORT_SETTINGS = ("http_port", "admin_http_port", "grpc_port", "admin_grpc_port", "internal_grpc_port")
 
 
 def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
@@ -32,12 +33,12 @@ def service_name(process: str) -> str:
 def assign_replica_ports(
     names: Sequence[str], previous: Mapping[str, Sequence[int]], choose: Callable[[int], int]
 ) -> dict[str, list[int]]:
-    """Assign HTTP, gRPC and admin ports to each additional replica. A service's first replica keeps the defaults.
+    """Assign its own ports to each additional replica. A service's first replica keeps the defaults.
 
     `choose` receives the port of the previous run, or 0 if there is none, and returns the port to use.
     """
     replicas = [name for name in names if name != service_name(name)]
-    return {name: [choose(port) for port in previous.get(name, [0, 0, 0, 0])] for name in replicas}
+    return {name: [choose(port) for port in previous.get(name, [0] * len(PORT_SETTINGS))] for name in replicas}
 
 
 def with_replicas(services: Mapping[str, ServiceSpec], ports: Mapping[str, Sequence[int]]) -> Mapping[str, ServiceSpec]:
@@ -48,8 +49,17 @@ def with_replicas(services: Mapping[str, ServiceSpec], ports: Mapping[str, Seque
     }
 
 
-def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, admin_grpc: int) -> ServiceSpec:
-    return replace(service, http_port=http, admin_http_port=admin_http, grpc_port=grpc, admin_grpc_port=admin_grpc)
+def _with_ports(
+    service: ServiceSpec, http: int, admin_http: int, grpc: int, admin_grpc: int, internal_grpc: int
+) -> ServiceSpec:
+    return replace(
+        service,
+        http_port=http,
+        admin_http_port=admin_http,
+        grpc_port=grpc,
+        admin_grpc_port=admin_grpc,
+        internal_grpc_port=internal_grpc,
+    )
 
 
 def find_free_offset(system: System, start: int) -> int:
@@ -77,8 +87,7 @@ def service_environ(
     """Build the environment variables that the supervisor manages for a process: ports, servers, secrets and peers."""
     processes = with_replicas(system.services_at(persistent.port_offset), persistent.replica_ports)
     service = processes[name]
-    ports = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
-    settings: dict[str, object] = {port: number for port in ports if (number := getattr(service, port))}
+    settings: dict[str, object] = {port: number for port in PORT_SETTINGS if (number := getattr(service, port))}
     settings["database_url"] = database_url
     if service.uses_redis:
         settings |= {"redis_url": redis_url, "redis_namespace": persistent.redis_namespace}
@@ -88,22 +97,42 @@ def service_environ(
         **{peer: processes[peer].url for peer in service.http_peers},
         **service.external_peers,
     }
-    if peers:
-        settings["peers"] = peers
+    access = {
+        "peers": peers,
+        "callers": system.callers(service.name),
+        "peer_secrets": persistent.peer_secrets.get(service.name),
+        "auth_development_key": persistent.development_public_key,
+    }
+    settings |= {setting: value for setting, value in access.items() if value}
     return service.to_environ(settings) | ({"OTEL_EXPORTER_OTLP_ENDPOINT": otlp_endpoint} if otlp_endpoint else {})
 
 
-def process_environ(name: str, state: RecordedPlatformState) -> dict[str, str]:
-    """Return the managed environment variables of a process of a started instance, and its import path."""
+def process_environ(
+    name: str, state: RecordedPlatformState, overrides: Mapping[str, str] | None = None
+) -> dict[str, str]:
+    """Return the managed environment variables of a process of a started instance, its import path, and `overrides`.
+
+    A service that is connected to an identity provider does not get the development key.
+    """
     assert state.system is not None
-    urls = state.database_urls[service_name(name)], state.redis_url, state.otlp_endpoint
+    service, overrides = state.system.services[service_name(name)], overrides or {}
+    urls = state.database_urls[service.name], state.redis_url, state.otlp_endpoint
+    managed = service_environ(name, state.system, *urls, state.persistent)
+    if has_issuer(service, overrides):
+        managed.pop(f"{service.env_prefix}AUTH_DEVELOPMENT_KEY", None)
     import_path = os.pathsep.join(filter(None, (*state.system.sources, os.environ.get("PYTHONPATH"))))
-    return service_environ(name, state.system, *urls, state.persistent) | {"PYTHONPATH": import_path}
+    return {**managed, "PYTHONPATH": import_path, **overrides}
+
+
+def has_issuer(service: ServiceSpec, overrides: Mapping[str, str]) -> bool:
+    """Return whether `dockyard.toml`, this process's environment or `overrides` sets a service's `auth_issuer`."""
+    environ = {**service.environ, **os.environ, **overrides}
+    return any(environ.get(f"{service.env_prefix}AUTH_ISSUER{suffix}") for suffix in ("", "_FILE"))
 
 
 def _grpc_target(service: str, processes: Mapping[str, ServiceSpec]) -> str:
-    """Return the gRPC address of a service, which lists all of its replicas."""
-    addresses = [process.grpc_address for process in processes.values() if process.name == service]
+    """Return the internal gRPC address of a service, which lists all of its replicas."""
+    addresses = [process.internal_grpc_address for process in processes.values() if process.name == service]
     return ("ipv4:" if len(addresses) > 1 else "") + ",".join(addresses)
 
 

@@ -28,12 +28,17 @@ class PersistentPortsAndSecrets:
     redis_password: str = field(default="", repr=False)
     redis_namespace: str = ""
     traces_port: int = 0
-    # Ports of each additional replica: HTTP, admin HTTP, gRPC and admin gRPC.
+    # Ports of each additional replica: HTTP, admin HTTP, gRPC, admin gRPC and internal gRPC.
     replica_ports: dict[str, list[int]] = field(default_factory=dict)
     # Passwords of the database roles, by service.
     role_passwords: dict[str, str] = field(default_factory=dict, repr=False)
     # The secrets that the system's plugin has generated, by service and setting.
     secret_settings: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
+    # The secret that each service shares with each of its gRPC peers.
+    peer_secrets: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
+    # The key pair of the development tokens, in PEM format. The services get only the public key.
+    development_key: str = field(default="", repr=False)
+    development_public_key: str = field(default="", repr=False)
 
     def at_offset(self, offset: int) -> "PersistentPortsAndSecrets":
         """Return the platform's saved ports and secrets, adjusted to the offset that is added to all its ports.

@@ -28,7 +28,7 @@ from dockyard_cli.local.migrate import migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
-from dockyard_cli.local.preflight import check_redis, with_secrets
+from dockyard_cli.local.preflight import check_redis, with_credentials, with_secrets
 from dockyard_cli.local.process_monitor import ChildExitWatcher, RestartingProcessMonitor, SupervisedProcessSpec
 from dockyard_cli.local.process_specs import (
     assign_ports_and_passwords,
@@ -151,11 +151,11 @@ class Supervisor:
         self._check_home_matches_system()
         offset = self._choose_port_offset()
         services = {name: self._system.services[name].with_port_offset(offset) for name in self._options.service_names}
-        secrets = with_secrets(PersistentPortsAndSecrets(), (), self._system.load_plugin())
+        persistent = with_credentials(self._state.persistent.at_offset(offset), self._system)
+        secrets = with_secrets(replace(persistent, replica_ports={}), (), self._system.load_plugin())
         for name in services:
             check_no_overrides(service_environ(name, self._system, "", "", "", secrets), os.environ)
         reserve_ports(services, self._reservations)
-        persistent = self._state.persistent.at_offset(offset)
         logfiles.rotate(self._home.logs)
         self._update_state(
             replace(
@@ -263,7 +263,7 @@ class Supervisor:
     def _next_environ(self, name: str) -> dict[str, str]:
         """Return the environment for the next start of a service process, and clear its one-time variables."""
         environ_once, self._environ_once[name] = self._environ_once[name], {}
-        return {**process_environ(name, self._state), **self._environ[name], **environ_once}
+        return process_environ(name, self._state, self._environ[name] | environ_once)
 
     def _start_monitor(self, group: asyncio.TaskGroup, spec: SupervisedProcessSpec) -> RestartingProcessMonitor:
         policy = FAST_RESTART_POLICY if self._options.fast_restarts else spec.restart_policy

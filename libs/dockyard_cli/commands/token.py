@@ -1,0 +1,41 @@
+"""The `dockyard token` command, which signs a bearer token with a platform's development key."""
+
+from typing import Annotated
+
+import typer
+
+from dockyard_cli.api_client import ScopesOption, find_platform
+from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result
+
+# A copy of dockyard.auth.development.LIFETIME_SECONDS, so that every command need not import that module.
+LIFETIME_SECONDS = 8 * 3600
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(token)
+
+
+def token(
+    home: HomeOption,
+    name: Annotated[str, typer.Argument(help="The user's id, such as ada. It becomes the token's subject.")],
+    scopes: ScopesOption = None,
+    expires_in: Annotated[
+        int, typer.Option(min=1, metavar="SECONDS", help="Time until the token expires.")
+    ] = LIFETIME_SECONDS,
+    as_json: JsonOption = False,
+) -> None:
+    """Print a development token for curl, grpcurl or Swagger UI.
+
+    Send it in the header `Authorization: Bearer TOKEN`. A service that is connected to an identity provider refuses it.
+    """
+    if not name:
+        raise typer.BadParameter("the name must not be empty")
+    scopes = scopes or []
+    signed = find_platform(home).issuer.issue(name, scopes, lifetime_seconds=expires_in)
+    if as_json:
+        # The fields of an OAuth 2 token response (RFC 6749 §5.1).
+        result = {"access_token": signed, "token_type": "Bearer", "expires_in": expires_in, "scope": " ".join(scopes)}
+        print_result(result, as_json, lambda: signed)
+    else:
+        # A terminal would wrap the output of `print_result`, and a copy of it would contain line breaks.
+        print_line(signed)

@@ -1,0 +1,20 @@
+"""Generation of the secrets with which services identify themselves to their gRPC peers when mTLS is off."""
+
+import secrets
+from collections.abc import Mapping
+
+from dockyard_cli.system import System
+
+
+def complete_peer_secrets(system: System, existing: Mapping[str, Mapping[str, str]]) -> dict[str, dict[str, str]]:
+    """Return the setting `peer_secrets` of each service, with a secret for every pair of gRPC peers.
+
+    Existing entries are kept. If only one service of a pair has an entry, the other gets a copy.
+    """
+    result = {name: dict(existing.get(name, {})) for name in system.services}
+    for name, service in system.services.items():
+        for peer in service.peers:
+            secret = result[name].get(peer) or result[peer].get(name) or secrets.token_urlsafe(32)
+            result[name].setdefault(peer, secret)
+            result[peer].setdefault(name, secret)
+    return result
