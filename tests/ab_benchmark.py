@@ -69,13 +69,14 @@ class PlatformLoadGenerator:
         self._target = target
         self._customers = customers
         self._clock = SystemClock()
-        self._orders = iter(
-            OrderGenerator(1, {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, OrderSize.ONE, "ab")
-        )
+        shares = {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}
+        self._orders = iter(OrderGenerator(1, shares, OrderSize.ONE, "ab", tokens=target.tokens.customers))
 
     async def open(self) -> None:
-        addresses = self._target.addresses
-        await seed_platform(addresses, self._clock, run_id="ab", stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
+        addresses, token = self._target.addresses, self._target.tokens.staff
+        await seed_platform(
+            addresses, self._clock, token=token, run_id="ab", stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
+        )
         await self.run_round(WARM_UP_SECONDS)
 
     async def run_round(self, seconds: float) -> BenchmarkRoundResult:

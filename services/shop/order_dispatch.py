@@ -5,10 +5,15 @@ from urllib.parse import quote
 
 from dockyard.errors import ConflictError, UnavailableError
 from dockyard_cli import ApiResponseError, RetryingHttpClient
+from shop.scopes import DISPATCH, ORDERS
+
+SHIPPING_SCOPES = (ORDERS, DISPATCH)
 
 
 async def ship_order(services: RetryingHttpClient, order_id: str) -> dict[str, Any]:
     """Dispatch a confirmed order's parcel and wait until the order service has marked the order as shipped.
+
+    The client must send a token with `SHIPPING_SCOPES`.
 
     Returns:
         The order. Its status is still "confirmed" if the client's deadline passed after the dispatch.

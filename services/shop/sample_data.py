@@ -3,12 +3,12 @@
 The ids differ from those in `shop.load`, so the demo and the benchmarks never overwrite them.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from dockyard.runtime import Clock
-from dockyard_cli import RetryingHttpClient, open_client
+from dockyard_cli import PlatformEndpoints, RetryingHttpClient, open_client
+from shop import scopes
 from shop.service_names import MESSAGING_SERVICES
 
 
@@ -43,13 +43,13 @@ class SeedResult:
     carriers: list[str]
 
 
-async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> SeedResult:
+async def seed(platform: PlatformEndpoints, clock: Clock, timeout_seconds: float) -> SeedResult:
     """Create the sample products and carriers that are missing, and wait until they can be ordered.
 
     Existing products and carriers are left as they are, so changed prices, stock and capacity survive.
 
     Args:
-        urls: The base URL of each service, by name.
+        platform: Provides the services' URLs and a staff token.
         clock: Measures the timeout.
         timeout_seconds: How long to keep retrying services that are starting or overloaded.
 
@@ -57,7 +57,8 @@ async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) ->
         UnavailableError: A service was not ready in time.
         ApiResponseError: A service rejected a request.
     """
-    async with open_client(urls, clock, timeout_seconds) as services:
+    headers = platform.auth_headers("", scopes.CATALOGUE, scopes.CARRIERS)
+    async with open_client(platform.urls, clock, timeout_seconds, headers=headers) as services:
         for name in MESSAGING_SERVICES:
             await services.get(name, "/readyz")
         created = SeedResult(await _create_products(services), await _create_carriers(services))

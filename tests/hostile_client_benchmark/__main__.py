@@ -6,6 +6,7 @@ rounds, and each ratio is the attacked result divided by the quiet one. The resu
 
 import argparse
 import asyncio
+import os
 import subprocess
 import sys
 import tempfile
@@ -30,7 +31,7 @@ from shop.load.order_generator import OrderGenerator, OrderSize
 from shop.load.process_stats import read_tree_cpu_seconds
 from shop.load.seed import seed_platform
 from tests.architecture.source_files import ROOT
-from tests.hostile_client_benchmark.http_attacks import ATTACKS, READY
+from tests.hostile_client_benchmark.http_attacks import ATTACKS, READY, TOKEN_VARIABLE
 from tests.shop_system import SHOP
 
 # Leaves the default ports free for a platform that the user is running.
@@ -60,20 +61,21 @@ class LatencyProbeClient:
         self._host, port = target.addresses["order"]
         self._pid, self._clock = target.pids["order"], clock
         self._connection = HttpConnection(self._host, port)
-        self._orders = iter(OrderGenerator(1, {}, OrderSize.ONE, run))
-        self._last_path = "/v1/orders?page_size=1"
+        self._orders = iter(OrderGenerator(1, {}, OrderSize.ONE, run, tokens=target.tokens.customers))
+        self._read_request = encode_get(self._host, "/v1/orders?page_size=1", token=target.tokens.customers[0])
 
     async def run_for(self, seconds: float) -> Timings:
         timings: Timings = {READ: [], PLACED: []}
         deadline, cpu_before = self._clock.monotonic() + seconds, self._cpu_seconds()
         while self._clock.monotonic() < deadline:
-            await self._send_timed(encode_get(self._host, self._last_path), timings[READ])
+            await self._send_timed(self._read_request, timings[READ])
             await self._clock.sleep(THINK_TIME_SECONDS)
             order = next(self._orders)
-            body = await self._send_timed(
-                encode_post(self._host, "/v1/orders", msgspec.json.encode(order.body), key=order.key), timings[PLACED]
+            request = encode_post(
+                self._host, "/v1/orders", msgspec.json.encode(order.body), key=order.key, token=order.token
             )
-            self._last_path = f"/v1/orders/{msgspec.json.decode(body)['order_id']}"
+            order_id = msgspec.json.decode(await self._send_timed(request, timings[PLACED]))["order_id"]
+            self._read_request = encode_get(self._host, f"/v1/orders/{order_id}", token=order.token)
             await self._clock.sleep(THINK_TIME_SECONDS)
         return {**timings, CPU: [(self._cpu_seconds() - cpu_before) / len(timings[PLACED])]}
 
@@ -93,27 +95,30 @@ class LatencyProbeClient:
 
 
 @contextmanager
-def running_attack(attack: str, host: str, port: int) -> Iterator[None]:
+def running_attack(attack: str, host: str, port: int, token: str) -> Iterator[None]:
     """Run a hostile HTTP client against a server, in a subprocess, for the duration of a `with` block."""
     command = [sys.executable, "-m", "tests.hostile_client_benchmark.http_attacks", attack, host, str(port)]
-    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as attacker:
+    with subprocess.Popen(
+        command, cwd=ROOT, env={**os.environ, TOKEN_VARIABLE: token}, stdout=subprocess.PIPE, text=True
+    ) as attacker:
         assert attacker.stdout is not None
         try:
-            assert attacker.stdout.readline().strip() == READY
+            assert attacker.stdout.readline().strip() == READY, "the attack failed to start"
             yield
+            assert attacker.poll() is None, "the attack ended early"
         finally:
             attacker.kill()
 
 
 async def measure(
-    client: LatencyProbeClient, address: tuple[str, int], attack: str, rounds: int, seconds: float
+    client: LatencyProbeClient, address: tuple[str, int], attack: str, token: str, rounds: int, seconds: float
 ) -> list[str]:
     """Measure a normal client's latency with and without an attack, in alternation, and return a table row."""
     quiet, during = [], []
     for _ in range(rounds):
         await asyncio.sleep(SETTLE_SECONDS)
         quiet.append(await client.run_for(seconds))
-        with running_attack(attack, *address):
+        with running_attack(attack, *address, token):
             during.append(await client.run_for(seconds))
     return [
         _format_comparison([timings[kind] for timings in quiet], [timings[kind] for timings in during], quantile)
@@ -131,13 +136,23 @@ def _format_comparison(quiet: Sequence[Sequence[float]], during: Sequence[Sequen
 async def run(platform: LocalPlatform, attacks: Sequence[str], rounds: int, seconds: float) -> ResponsiveTable:
     target, clock = build_target(platform), SystemClock()
     name = IdGenerator(clock).new("attacks")
-    await seed_platform(target.addresses, clock, run_id=name, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
+    await seed_platform(
+        target.addresses,
+        clock,
+        token=target.tokens.staff,
+        run_id=name,
+        stock=INITIAL_STOCK,
+        parcels_per_day=PARCELS_PER_DAY,
+    )
     client = LatencyProbeClient(target, clock, name)
     await client.run_for(seconds)
+    attacker_token = platform.issuer.issue("attacker")
     table = ResponsiveTable("attack", *COLUMNS)
     for attack in attacks:
         print_stderr(f"{attack}: {rounds} rounds of {seconds:.0f} s quiet and {seconds:.0f} s under attack")
-        table.add_row(attack, *await measure(client, target.addresses["order"], attack, rounds, seconds))
+        table.add_row(
+            attack, *await measure(client, target.addresses["order"], attack, attacker_token, rounds, seconds)
+        )
     client.close()
     return table
 

@@ -1,7 +1,8 @@
 """Hostile HTTP clients that send oversized or deeply nested requests from a single machine.
 
 `python -m tests.hostile_client_benchmark.http_attacks ATTACK HOST PORT` prints "ready" once the attack has warmed up,
-and runs until it is killed.
+and runs until it is killed. The attacker is a customer whose token is in `DOCKYARD_TOKEN`, so that its requests are not
+rejected before they are validated.
 """
 
 import asyncio
@@ -24,12 +25,13 @@ WARM_UP_SECONDS = 2.0
 # The time limit for sending one request and reading its response.
 RESPONSE_TIMEOUT_SECONDS = 5.0
 READY = "ready"
+TOKEN_VARIABLE = "DOCKYARD_TOKEN"
 
 LINE = {"sku": "lamp", "quantity": 1}
 UNKNOWN_KEYS = {"lines": [LINE | {f"k{number}": 0 for number in range(230)}] * 100}
 EMPTY_LINES = b'{"lines":[' + b"{}," * 79_999 + b"{}]}"
 
-Attack = Callable[[str, int], Awaitable[None]]
+Attack = Callable[[str, int, str], Awaitable[None]]
 
 
 async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
@@ -41,16 +43,18 @@ async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
                 for chunk in chunks:
                     writer.write(chunk)
                     await writer.drain()
-                await reader.read(65536)
+                response = await reader.read(65536)
+                assert not response.startswith((b"HTTP/1.1 401", b"HTTP/1.1 403")), response
         finally:
             writer.transport.abort()
 
 
-def oversized_request_attack(start: bytes) -> Attack:
-    """Return an attack that sends one request after another, each `start` followed by 60 MB of padding."""
-    chunks = [start, *[b"a" * CHUNK_BYTES] * (HUGE_BYTES // CHUNK_BYTES)]
+def oversized_request_attack(request_line: str, last_header: str) -> Attack:
+    """Return an attack that sends one request after another, each with 60 MB of padding after `last_header`."""
 
-    async def attack(host: str, port: int) -> None:
+    async def attack(host: str, port: int, token: str) -> None:
+        start = f"{request_line}\r\nHost: {host}\r\nAuthorization: Bearer {token}\r\n{last_header}"
+        chunks = [start.encode(), *[b"a" * CHUNK_BYTES] * (HUGE_BYTES // CHUNK_BYTES)]
         while True:
             await send(host, port, chunks)
 
@@ -58,8 +62,8 @@ def oversized_request_attack(start: bytes) -> Attack:
 
 
 def repeated_body_attack(body: bytes) -> Attack:
-    async def attack(host: str, port: int) -> None:
-        request = encode_post(host, "/v1/orders", body, key="attack")
+    async def attack(host: str, port: int, token: str) -> None:
+        request = encode_post(host, "/v1/orders", body, key="attack", token=token)
         async with asyncio.TaskGroup() as group:
             while True:
                 group.create_task(send(host, port, [request]))
@@ -69,10 +73,8 @@ def repeated_body_attack(body: bytes) -> Attack:
 
 
 ATTACKS: Mapping[str, Attack] = {
-    "headers of 60 MB": oversized_request_attack(b"GET /healthz HTTP/1.1\r\nHost: a\r\nA: "),
-    "bodies of 60 MB": oversized_request_attack(
-        b"POST /v1/orders HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES
-    ),
+    "headers of 60 MB": oversized_request_attack("GET /healthz HTTP/1.1", "A: "),
+    "bodies of 60 MB": oversized_request_attack("POST /v1/orders HTTP/1.1", f"Content-Length: {HUGE_BYTES}\r\n\r\n"),
     "unknown keys": repeated_body_attack(json.dumps(UNKNOWN_KEYS, separators=(",", ":")).encode()),
     "80,000 lines": repeated_body_attack(EMPTY_LINES),
     "100,000 levels": repeated_body_attack(b"[" * NESTED_LEVELS),
@@ -81,7 +83,7 @@ ATTACKS: Mapping[str, Attack] = {
 
 async def main(attack: str, host: str, port: int) -> None:
     asyncio.get_running_loop().call_later(WARM_UP_SECONDS, lambda: print(READY, flush=True))
-    await ATTACKS[attack](host, port)
+    await ATTACKS[attack](host, port, os.environ[TOKEN_VARIABLE])
 
 
 if __name__ == "__main__":

@@ -65,7 +65,8 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     """Measure order throughput, latency and resource usage.
 
     Starts the platform if it is not running. Shipping rejects one order in ten, which is then compensated. CPU and
-    database usage are measured only for a local instance.
+    database usage are measured only for a local instance. A `--target` file must have the development key, which signs
+    the customers' tokens.
 
     Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
     with code 2 if the platform was started without `--set order.allow_naive=true`.
@@ -128,17 +129,18 @@ def _run_measurement(measure: "BenchmarkFunction[P, R]", plan: P, target: "Bench
 
 
 def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
-    """Collect the service addresses, database URLs and process ids needed to benchmark a running platform.
+    """Collect the service addresses, tokens, database URLs and process ids needed to benchmark a running platform.
 
     Only processes that `dockyard up` started are included in CPU measurements.
     """
     from dockyard.errors import NotFoundError
     from dockyard_cli import HOST, LocalPlatform, audit_database_urls, http_addresses, with_admin_scheme
     from shop.load.benchmark import BenchmarkTarget
+    from shop.load.tokens import sign_tokens
 
-    addresses = http_addresses(platform)
+    addresses, tokens = http_addresses(platform), sign_tokens(platform.issuer)
     if not isinstance(platform, LocalPlatform):
-        return BenchmarkTarget(addresses, audit_database_urls(platform), {})
+        return BenchmarkTarget(addresses, tokens, audit_database_urls(platform), {})
     pids = {name: platform.pid(name) for name in platform.processes}
     for name in SERVERS:
         try:
@@ -147,4 +149,4 @@ def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
             print_stderr(f"{name} is an external server, so its CPU usage is not measured")
     admin_urls = {name: with_admin_scheme(process.admin_url) for name, process in platform.processes.items()}
     order_addresses = [(HOST, process.http_port) for process in platform.replicas("order").values()]
-    return BenchmarkTarget(addresses, platform.database_urls, pids, admin_urls, order_addresses)
+    return BenchmarkTarget(addresses, tokens, platform.database_urls, pids, admin_urls, order_addresses)

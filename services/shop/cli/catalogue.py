@@ -12,13 +12,12 @@ from dockyard_cli import (
     IdempotencyKeyOption,
     JsonOption,
     LimitOption,
-    find_platform,
     idempotency_header,
     print_result,
     print_stderr,
-    request_json,
 )
-from shop.cli.options import format_money
+from shop.cli.options import SignedInClient, format_money, sign_in
+from shop.scopes import CARRIERS, CATALOGUE
 
 if TYPE_CHECKING:
     from dockyard_cli import ResponsiveTable
@@ -53,9 +52,9 @@ def add_product(
     from shop.money import Money
 
     cost = {"minor_units": Money.parse(price, currency).minor_units, "currency": currency}
-    url = find_platform(home).urls["inventory"]
-    product = {"sku": sku, "name": name or _fetch_product_name(url, sku), "price": cost, "on_hand": stock}
-    added = request_json(url, "POST", "/v1/products", json={"products": [product]}, headers=idempotency_header(key))
+    inventory = sign_in(home, "inventory", scope=CATALOGUE)
+    product = {"sku": sku, "name": name or _fetch_product_name(inventory, sku), "price": cost, "on_hand": stock}
+    added = inventory.request("POST", "/v1/products", json={"products": [product]}, headers=idempotency_header(key))
     if stock and added["products"][0]["on_hand"] != stock:
         print_stderr(
             f"{sku} already exists, so its stock is unchanged: add stock with `dockyard product receive {sku} {stock}`"
@@ -63,10 +62,10 @@ def add_product(
     print_result(added, as_json, lambda: _products_table(added["products"]))
 
 
-def _fetch_product_name(url: str, sku: str) -> str:
+def _fetch_product_name(inventory: SignedInClient, sku: str) -> str:
     """Return a product's current display name, or its SKU if inventory responds with an error, such as 404."""
     try:
-        return str(request_json(url, "GET", f"/v1/products/{quote(sku, safe='')}")["name"])
+        return str(inventory.request("GET", f"/v1/products/{quote(sku, safe='')}")["name"])
     except ApiResponseError:
         return sku
 
@@ -79,9 +78,9 @@ def receive_stock(
     as_json: JsonOption = False,
 ) -> None:
     """Add received units to a product's stock."""
-    url = find_platform(home).urls["inventory"]
+    inventory = sign_in(home, "inventory", scope=CATALOGUE)
     path = f"/v1/products/{quote(sku, safe='')}/receipts"
-    received = request_json(url, "POST", path, json={"quantity": quantity}, headers=idempotency_header(key))
+    received = inventory.request("POST", path, json={"quantity": quantity}, headers=idempotency_header(key))
     print_result(received, as_json, lambda: _products_table([received]))
 
 
@@ -92,7 +91,7 @@ def list_products(
     from dockyard_cli import render_page
 
     query = {"page_size": str(limit), "page_token": after}
-    page = request_json(find_platform(home).urls["inventory"], "GET", "/v1/products", params=query)
+    page = sign_in(home, "inventory", scope=CATALOGUE).request("GET", "/v1/products", params=query)
     print_result(page, as_json, lambda: render_page(_products_table(page["products"]), page))
 
 
@@ -106,9 +105,8 @@ def add_carrier(
 ) -> None:
     """Add a shipping carrier, or update its daily capacity."""
     carrier = {"carrier_id": carrier_id, "name": name or carrier_id, "zones": [_parse_zone(zone) for zone in zones]}
-    added = request_json(
-        find_platform(home).urls["shipping"], "POST", "/v1/carriers", json=carrier, headers=idempotency_header(key)
-    )
+    shipping = sign_in(home, "shipping", scope=CARRIERS)
+    added = shipping.request("POST", "/v1/carriers", json=carrier, headers=idempotency_header(key))
     print_result(added, as_json, lambda: _carriers_table([added]))
 
 
@@ -119,7 +117,7 @@ def list_carriers(
     from dockyard_cli import render_page
 
     query = {"page_size": str(limit), "page_token": after}
-    page = request_json(find_platform(home).urls["shipping"], "GET", "/v1/carriers", params=query)
+    page = sign_in(home, "shipping", scope=CARRIERS).request("GET", "/v1/carriers", params=query)
     print_result(page, as_json, lambda: render_page(_carriers_table(page["carriers"]), page))
 
 

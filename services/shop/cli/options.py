@@ -1,13 +1,14 @@
-"""Options and formatting that several of the shop's commands share."""
+"""Options, sign-in and formatting that several of the shop's commands share."""
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli import HostEnvironmentError
+from dockyard_cli import HostEnvironmentError, find_platform, request_json
 
 if TYPE_CHECKING:
     from dockyard_cli import PlatformOptions
@@ -15,6 +16,34 @@ if TYPE_CHECKING:
 PlotOption = Annotated[
     Path | None, typer.Option(dir_okay=False, help="Save a chart to this PNG file (needs matplotlib).")
 ]
+
+
+@dataclass(frozen=True, slots=True)
+class SignedInClient:
+    """A client of one service's REST API that sends a user's token with every request."""
+
+    url: str
+    auth_headers: Mapping[str, str] = field(repr=False)
+
+    def request(
+        self, method: str, path: str, *, headers: Mapping[str, str] | None = None, **options: Any
+    ) -> dict[str, Any]:
+        """Send one request and return the JSON response. `options` are passed to `request_json`."""
+        return request_json(self.url, method, path, headers={**self.auth_headers, **(headers or {})}, **options)
+
+
+def sign_in(home: Path, service: str, *, subject: str = "", scope: str = "", url: str = "") -> SignedInClient:
+    """Return a client of a service, with a token from the platform's development key or from `DOCKYARD_TOKEN`.
+
+    Args:
+        home: The platform's data directory or target file.
+        service: The service's name.
+        subject: The user's id. Defaults to the operating system user's name.
+        scope: The staff scope that the command needs. A customer needs none.
+        url: The service's URL. Defaults to the platform's.
+    """
+    platform = find_platform(home)
+    return SignedInClient(url or platform.urls[service], platform.auth_headers(subject, *scope.split()))
 
 
 def load_plotter(module: str) -> Callable[[Any, Path], None]:

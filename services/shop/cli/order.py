@@ -21,10 +21,10 @@ from dockyard_cli import (
     format_timestamp,
     idempotency_header,
     print_result,
-    request_json,
 )
-from shop.cli.options import format_money
+from shop.cli.options import SignedInClient, format_money, sign_in
 from shop.load.order_generator import CoordinationMode
+from shop.scopes import ORDERS
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -55,7 +55,7 @@ def register(app: typer.Typer) -> None:
 def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
     lines: Annotated[list[str], typer.Argument(help="One or more order lines as SKU=QUANTITY, such as lamp=2.")],
-    customer: Annotated[str, typer.Option(help="Customer id.")] = "ada",
+    customer: Annotated[str, typer.Option(help="Customer to sign in as. Ignored if DOCKYARD_TOKEN is set.")] = "ada",
     card: Annotated[str, typer.Option(help="Card token, such as tok_ok, tok_declined or tok_slow.")] = "tok_ok",
     zone: Annotated[str, typer.Option(help="Destination country, as two capital letters.")] = "DE",
     coordination: Annotated[CoordinationMode, typer.Option(help="Coordination mode.")] = CoordinationMode.ORCHESTRATED,
@@ -67,13 +67,12 @@ def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     """Place an order and wait until it is confirmed or rejected."""
     address = {"name": customer, "street": "Quay 1", "city": "Dockside", "postcode": "20457", "zone": zone}
     body = {
-        "customer_id": customer,
         "lines": [_parse_line(line) for line in lines],
         "card_token": card,
         "ship_to": address,
         "coordination": coordination,
     }
-    order = _post_and_wait(url or find_platform(home).urls["order"], "/v1/orders", key, wait, body)
+    order = _post_and_wait(sign_in(home, "order", subject=customer, url=url), "/v1/orders", key, wait, body)
     print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] == "pending":
         sys.exit(EXIT_PENDING)
@@ -87,12 +86,13 @@ def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json:
 
     from dockyard.runtime import SystemClock
     from dockyard_cli import open_client
-    from shop.order_dispatch import ship_order
+    from shop.order_dispatch import SHIPPING_SCOPES, ship_order
 
-    urls = find_platform(home).urls
+    platform = find_platform(home)
+    headers = platform.auth_headers("", *SHIPPING_SCOPES)
 
     async def run() -> dict[str, Any]:
-        async with open_client(urls, SystemClock(), wait) as services:
+        async with open_client(platform.urls, SystemClock(), wait, headers=headers) as services:
             return await ship_order(services, order_id)
 
     order = asyncio.run(run())
@@ -113,10 +113,10 @@ def cancel(
     """Cancel an order that has not shipped, and wait for the result."""
     from dockyard.errors import RejectedError
 
-    base_url = url or find_platform(home).urls["order"]
-    order = _post_and_wait(base_url, f"{_order_path(order_id)}/cancel", key, wait, {"reason": reason})
+    client = sign_in(home, "order", scope=ORDERS, url=url)
+    order = _post_and_wait(client, f"{_order_path(order_id)}/cancel", key, wait, {"reason": reason})
     if order["status"] != "cancelled":
-        last = request_json(base_url, "GET", f"{_order_path(order_id)}/history")["events"][-1]
+        last = client.request("GET", f"{_order_path(order_id)}/history")["events"][-1]
         if last["type"] == "CancelRejected":
             raise RejectedError(
                 f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['code']}",
@@ -134,9 +134,9 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
     """
     from dockyard.runtime import SystemClock
 
-    base_url = url or find_platform(home).urls["order"]
-    order = request_json(base_url, "GET", _order_path(order_id))
-    timeline = request_json(base_url, "GET", f"{_order_path(order_id)}/timeline")
+    client = sign_in(home, "order", scope=ORDERS, url=url)
+    order = client.request("GET", _order_path(order_id))
+    timeline = client.request("GET", f"{_order_path(order_id)}/timeline")
     print_result(
         {"order": order, "timeline": timeline}, as_json, lambda: _render_order(order, timeline, SystemClock().now())
     )
@@ -147,7 +147,7 @@ def history(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as
 
     Shows the version, time, type and data of each event in the order service's event store, such as OrderPlaced.
     """
-    response = request_json(url or find_platform(home).urls["order"], "GET", f"{_order_path(order_id)}/history")
+    response = sign_in(home, "order", scope=ORDERS, url=url).request("GET", f"{_order_path(order_id)}/history")
     print_result(response, as_json, lambda: _events_table(response["events"]))
 
 
@@ -166,7 +166,7 @@ def list_orders(
     from dockyard_cli import render_page
 
     query = {"customer": customer, "page_size": str(limit), "page_token": after}
-    page = request_json(url or find_platform(home).urls["order"], "GET", "/v1/orders", params=query)
+    page = sign_in(home, "order", scope=ORDERS, url=url).request("GET", "/v1/orders", params=query)
     print_result(page, as_json, lambda: render_page(_order_table(page["orders"]), page))
 
 
@@ -174,11 +174,9 @@ def _order_path(order_id: str) -> str:
     return f"/v1/orders/{quote(order_id, safe='')}"
 
 
-def _post_and_wait(base_url: str, path: str, key: str, wait: int, body: dict[str, Any]) -> dict[str, Any]:
+def _post_and_wait(client: SignedInClient, path: str, key: str, wait: int, body: dict[str, Any]) -> dict[str, Any]:
     headers = {**idempotency_header(key), "Prefer": f"wait={wait}"}
-    return request_json(
-        base_url, "POST", path, timeout_seconds=wait + REQUEST_TIMEOUT_SECONDS, json=body, headers=headers
-    )
+    return client.request("POST", path, timeout_seconds=wait + REQUEST_TIMEOUT_SECONDS, json=body, headers=headers)
 
 
 def _parse_line(text: str) -> dict[str, Any]:

@@ -13,6 +13,6 @@ plugin = Plugin(
         "Prepare a deployment": ("card-keys",),
     },
     seed=seed.load_sample_data,
-    next_steps=lambda urls: seed.render_next_steps(urls["order"]),
+    next_steps=lambda platform: seed.render_next_steps(platform.urls["order"]),
     secrets=[card_keys.generate_card_keys, psp_key.generate_psp_key],
 )

@@ -1,6 +1,5 @@
 """The `dockyard seed` command, which loads sample products and carriers."""
 
-from collections.abc import Mapping
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -9,6 +8,8 @@ from dockyard_cli import HomeOption, JsonOption, exit_codes_help, find_platform,
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
+
+    from dockyard_cli import PlatformEndpoints
 
 SEED_TIMEOUT_SECONDS = 120.0
 
@@ -49,19 +50,19 @@ def seed(
     from dockyard_cli import PlainTextLine
     from shop import sample_data
 
-    urls = find_platform(home).urls
-    created = asyncio.run(sample_data.seed(urls, SystemClock(), timeout))
+    platform = find_platform(home)
+    created = asyncio.run(sample_data.seed(platform, SystemClock(), timeout))
     names = ", ".join([*created.products, *created.carriers])
     summary = f"created {names}" if names else "the sample products and carriers already exist"
-    hints = render_next_steps(public_url or urls["order"], is_deployed=home.is_file())
+    hints = render_next_steps(public_url or platform.urls["order"], is_deployed=home.is_file())
     print_result({"created": created}, as_json, lambda: Group(PlainTextLine(summary), hints))
 
 
-async def load_sample_data(urls: Mapping[str, str]) -> None:
+async def load_sample_data(platform: "PlatformEndpoints") -> None:
     from dockyard.runtime import SystemClock
     from shop import sample_data
 
-    await sample_data.seed(urls, SystemClock(), SEED_TIMEOUT_SECONDS)
+    await sample_data.seed(platform, SystemClock(), SEED_TIMEOUT_SECONDS)
 
 
 def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
@@ -74,7 +75,11 @@ def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "Renderab
     from dockyard_cli import PlainTextLine
 
     commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
-    steps = (*commands, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
+    steps = (
+        *commands,
+        ("dockyard token ada", "print a token for curl, or for the Authorize button of this page:"),
+        (f"{order_url.rstrip('/')}/docs", "place an order from the browser"),
+    )
     width = max(len(step) for step, _ in steps)
     return Group(
         PlainTextLine(""),

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from dockyard.errors import DockyardError
 from dockyard.runtime import Clock
 from shop.load.closed_loop import FinishedOrderResult, LoadResults, OrderTimeoutError, place_over_http
-from shop.load.http_client import HttpConnection
+from shop.load.http_client import ACCESS_ERRORS, HttpConnection
 from shop.load.order_generator import GeneratedOrder
 
 
@@ -44,7 +44,7 @@ async def place_orders(
 ) -> None:
     """Place all orders from `concurrency` clients, and return when each has finished, failed or timed out.
 
-    Each outcome is added to `results` as soon as it is known.
+    Each outcome is added to `results` as soon as it is known. A 401 or 403 ends the run.
     """
     remaining = iter(orders)
 
@@ -60,6 +60,8 @@ async def place_orders(
                 except (OrderTimeoutError, TimeoutError):
                     connection.close()
                     results.timed_out.append(order)
+                except ACCESS_ERRORS:
+                    raise
                 except DockyardError as error:
                     results.failed.append((order, error.message))
         finally:

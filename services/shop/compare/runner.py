@@ -38,6 +38,7 @@ from shop.load.crash_recovery_demo import KILL_SCHEDULE, SCENARIO_SHARES
 from shop.load.machine_info import describe_machine
 from shop.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
 from shop.load.seed import seed_platform
+from shop.load.tokens import sign_tokens
 
 IDLE_MEASUREMENT_SECONDS = 3.0
 SETTLE_TIMEOUT_SECONDS = 60.0
@@ -96,6 +97,7 @@ class ComparisonRunner:
         await seed_platform(
             self._target.addresses,
             self._clock,
+            token=self._target.tokens.staff,
             run_id=self._run_id,
             stock=INITIAL_STOCK,
             parcels_per_day=PARCELS_PER_DAY,
@@ -224,9 +226,8 @@ class ComparisonRunner:
         self, coordination: str, shares: Mapping[OrderFailureScenario, float], phase: int
     ) -> OrderGenerator:
         """Create a generator of test orders that are the same in every coordination mode, but with distinct keys."""
-        return OrderGenerator(
-            self._plan.seed + phase, shares, OrderSize.ONE, f"{self._run_id}-{coordination}-{phase}", coordination
-        )
+        key_prefix, tokens = f"{self._run_id}-{coordination}-{phase}", self._target.tokens.customers
+        return OrderGenerator(self._plan.seed + phase, shares, OrderSize.ONE, key_prefix, coordination, tokens=tokens)
 
     async def _place_orders(
         self, coordination: str, orders: Sequence[GeneratedOrder], results: OrderPlacementResults
@@ -418,13 +419,13 @@ def compute_cost(usage: PlatformResourceUsage, divisor: float) -> ResourceUsageP
 
 
 def build_target(platform: LocalPlatform) -> BenchmarkTarget:
-    """Collect the addresses, database URLs and process ids needed to benchmark a local platform.
+    """Collect the addresses, tokens, database URLs and process ids needed to benchmark a local platform.
 
     The platform must have started its own PostgreSQL and Redis.
     """
     addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
     pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
-    return BenchmarkTarget(addresses, platform.database_urls, pids, platform.admin_urls)
+    return BenchmarkTarget(addresses, sign_tokens(platform.issuer), platform.database_urls, pids, platform.admin_urls)
 
 
 def get_filesystem_type(path: Path) -> str:

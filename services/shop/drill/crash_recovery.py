@@ -80,7 +80,11 @@ async def _place_orders(env: DrillEnvironment, seconds: float) -> None:
         while accepted < ORDERS_MAX and env.clock.monotonic() < deadline:
             order = next(orders)
             request = encode_post(
-                env.addresses["order"][0], "/v1/orders", msgspec.json.encode(order.body), key=order.key
+                env.addresses["order"][0],
+                "/v1/orders",
+                msgspec.json.encode(order.body),
+                key=order.key,
+                token=order.token,
             )
             try:
                 response = await connection.send(request, REQUEST_TIMEOUT_SECONDS)

@@ -1,7 +1,7 @@
 """The environment in which a failure drill runs: a dedicated platform, test products and load generators."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from itertools import count
 
@@ -13,6 +13,7 @@ from shop.load.closed_loop import LoadResults, run_closed_loop
 from shop.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
 from shop.load.process_stats import read_resident_bytes
 from shop.load.seed import seed_platform
+from shop.load.tokens import sign_tokens
 
 INITIAL_STOCK = 10**9
 PARCELS_PER_DAY = 10**6
@@ -25,12 +26,9 @@ SAMPLE_INTERVAL_SECONDS = 0.25
 ProgressCallback = Callable[[str], None]
 
 
-def generate_orders(key_prefix: str, customer_id: str = "") -> Iterator[GeneratedOrder]:
-    """Yield an endless series of valid one-line test orders, all from `customer_id` if it is not empty."""
-    for order in OrderGenerator(1, {}, OrderSize.ONE, key_prefix):
-        if customer_id:
-            order.body["customer_id"] = customer_id
-        yield order
+def generate_orders(key_prefix: str, tokens: Sequence[str]) -> Iterator[GeneratedOrder]:
+    """Return an endless series of valid one-line test orders from the customers whose tokens are given."""
+    return iter(OrderGenerator(1, {}, OrderSize.ONE, key_prefix, tokens=tokens))
 
 
 class DrillEnvironment:
@@ -41,6 +39,7 @@ class DrillEnvironment:
         self.clock = clock
         self.on_progress = on_progress
         self.addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
+        self._tokens = sign_tokens(platform.issuer)
         self._run_id = IdGenerator(clock).new("drill")
         self._prefix_counter = count()
         self.full_load_p99_ms = 0.0
@@ -52,7 +51,12 @@ class DrillEnvironment:
         """
         self.on_progress("loading 1,000 products and two carriers")
         await seed_platform(
-            self.addresses, self.clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
+            self.addresses,
+            self.clock,
+            token=self._tokens.staff,
+            run_id=self._run_id,
+            stock=INITIAL_STOCK,
+            parcels_per_day=PARCELS_PER_DAY,
         )
         self.on_progress("measuring the platform's capacity")
         await self._run_full_load(WARM_UP_SECONDS)
@@ -74,7 +78,7 @@ class DrillEnvironment:
         return f"{self._run_id}-{next(self._prefix_counter)}"
 
     def generate_orders(self) -> Iterator[GeneratedOrder]:
-        return generate_orders(self.new_key_prefix())
+        return generate_orders(self.new_key_prefix(), self._tokens.customers)
 
     def create_load_generator(self, profile: ClientRetryProfile | None = None) -> OpenLoopLoadGenerator:
         return OpenLoopLoadGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)

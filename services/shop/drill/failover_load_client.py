@@ -77,7 +77,12 @@ class FailoverLoadClient:
         for attempt in RetryWindow(self._clock).attempts():
             name = names[(attempt - 1) % len(names)]
             request = encode_post(
-                self._addresses[name][0], "/v1/orders", body, key=order.key, wait_seconds=PREFER_WAIT_SECONDS
+                self._addresses[name][0],
+                "/v1/orders",
+                body,
+                key=order.key,
+                token=order.token,
+                wait_seconds=PREFER_WAIT_SECONDS,
             )
             try:
                 response = await connections[name].send(request, PREFER_WAIT_SECONDS + 1)

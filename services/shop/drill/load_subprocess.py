@@ -21,15 +21,19 @@ NICENESS = 19
 async def run_in_subprocess(function: AsyncFunction[R], *arguments: object) -> AsyncIterator["asyncio.Future[R]"]:
     """Run an async function in a new low-priority process, concurrently with the `async with` block.
 
-    Yields a future for the result. Leaving the block waits for the function and re-raises its exception. The block
-    starts only after the process has finished its imports, which use a core for a second or more.
+    Yields a future for the result. Leaving the block waits for the function. If the function raises, the block is
+    cancelled and the exception is raised in an exception group. The block starts only after the process has finished
+    its imports, which use a core for a second or more. The arguments travel through a pipe, so they may be secrets.
     """
     loop = asyncio.get_running_loop()
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         await loop.run_in_executor(pool, _init_worker, function)
-        future = loop.run_in_executor(pool, _run, function, arguments)
-        yield future
-        await future
+
+        async def call() -> R:
+            return await loop.run_in_executor(pool, _run, function, arguments)
+
+        async with asyncio.TaskGroup() as group:
+            yield group.create_task(call())
 
 
 def _init_worker(function: AsyncFunction[R]) -> None:

@@ -33,9 +33,9 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     quiet_samples = await bystanders.run(BYSTANDER_FACTOR * capacity, seconds)
     noise_seconds = ONSET_SECONDS + seconds
     env.on_progress(f"one customer sends {NOISE_FACTOR * capacity:.0f} orders/s for {noise_seconds:.0f} s")
-    address = env.addresses["order"]
+    address, token = env.addresses["order"], env.platform.issuer.issue("noisy-customer")
     async with run_in_subprocess(
-        send_noise, address, env.new_key_prefix(), NOISE_FACTOR * capacity, noise_seconds
+        send_noise, address, token, env.new_key_prefix(), NOISE_FACTOR * capacity, noise_seconds
     ) as noise:
         samples = await bystanders.run(BYSTANDER_FACTOR * capacity, noise_seconds)
     bystanders.close()
@@ -60,9 +60,11 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
 
 
-async def send_noise(address: tuple[str, int], key_prefix: str, orders_per_s: float, seconds: float) -> float:
+async def send_noise(
+    address: tuple[str, int], token: str, key_prefix: str, orders_per_s: float, seconds: float
+) -> float:
     """Flood the order API with orders from a single customer, and return the percentage not served in time."""
-    generator = OpenLoopLoadGenerator(address, generate_orders(key_prefix, "noisy-customer"), SystemClock())
+    generator = OpenLoopLoadGenerator(address, generate_orders(key_prefix, [token]), SystemClock())
     samples = await generator.run(orders_per_s, seconds)
     generator.close()
     return unserved_percent(samples)

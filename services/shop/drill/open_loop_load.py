@@ -101,7 +101,7 @@ class OpenLoopLoadGenerator:
     async def run(self, orders_per_s: float, seconds: float) -> Sequence[RequestSample]:
         """Start simulated customers that place orders at a constant rate for `seconds`, and wait for all of them.
 
-        Returns each customer's arrival time, latency and outcome.
+        Returns each customer's arrival time, latency and outcome. A 401 or 403 is not an outcome: it ends the run.
         """
         started_at = self._clock.monotonic()
         samples: list[RequestSample] = []
@@ -128,7 +128,9 @@ class OpenLoopLoadGenerator:
         connection = self._idle_connections.pop() if self._idle_connections else self._connect()
         timeout_seconds = self._profile.timeout_seconds
         body = msgspec.json.encode(order.body)
-        request = encode_post(self._address[0], "/v1/orders", body, key=order.key, wait_seconds=timeout_seconds)
+        request = encode_post(
+            self._address[0], "/v1/orders", body, key=order.key, token=order.token, wait_seconds=timeout_seconds
+        )
         try:
             response = await connection.send(request, timeout_seconds + RESPONSE_GRACE_SECONDS)
         except (UnavailableError, InDoubtError):

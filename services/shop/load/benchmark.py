@@ -13,6 +13,7 @@ from shop.load.order_generator import GeneratedOrder, OrderFailureScenario, Orde
 from shop.load.process_stats import read_tree_cpu_seconds
 from shop.load.seed import ServiceAddresses, seed_platform
 from shop.load.sql_baseline import BaselineResult, measure_baseline
+from shop.load.tokens import LoadTokens
 
 # Unmeasured load that opens connections, fills pools and prepares statements.
 WARM_UP_SECONDS = 3.0
@@ -28,7 +29,7 @@ POSTGRES = "postgres"
 
 @dataclass(frozen=True, slots=True)
 class BenchmarkTarget:
-    """The details needed to benchmark a running platform: its service addresses, database URLs and process ids.
+    """The details needed to benchmark a running platform: its addresses, tokens, database URLs and process ids.
 
     Attributes:
         admin_urls: The URL from which each process's metrics are scraped. Empty if the full set of processes is
@@ -37,6 +38,7 @@ class BenchmarkTarget:
     """
 
     addresses: ServiceAddresses
+    tokens: LoadTokens
     database_urls: Mapping[str, str]
     pids: Mapping[str, int]
     admin_urls: Mapping[str, str] = field(default_factory=dict)
@@ -98,12 +100,17 @@ class BenchmarkRunner:
         Raises:
             InvalidRequestError: If the platform does not accept orders in the benchmark's coordination mode.
         """
-        await check_coordination_allowed(*self._target.addresses["order"], self._coordination, self._clock)
+        addresses, token = self._target.addresses, self._target.tokens.staff
+        await check_coordination_allowed(*addresses["order"], self._coordination, token, self._clock)
         idle = await self._measure_idle()
         self._on_progress("loading 1,000 products and two carriers")
-        addresses = self._target.addresses
         await seed_platform(
-            addresses, self._clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
+            addresses,
+            self._clock,
+            token=token,
+            run_id=self._run_id,
+            stock=INITIAL_STOCK,
+            parcels_per_day=PARCELS_PER_DAY,
         )
         return idle
 
@@ -131,10 +138,14 @@ class BenchmarkRunner:
     def _get_generator(self, lines: OrderSize) -> Iterator[GeneratedOrder]:
         if lines not in self._generators:
             shares = {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}
-            self._generators[lines] = iter(
-                OrderGenerator(self._random_seed, shares, lines, f"{self._run_id}-{lines}", self._coordination)
-            )
+            self._generators[lines] = self._generate_orders(shares, lines, label=lines)
         return self._generators[lines]
+
+    def _generate_orders(
+        self, shares: Mapping[OrderFailureScenario, float], lines: OrderSize, label: str
+    ) -> Iterator[GeneratedOrder]:
+        key_prefix, tokens = f"{self._run_id}-{label}", self._target.tokens.customers
+        return iter(OrderGenerator(self._random_seed, shares, lines, key_prefix, self._coordination, tokens=tokens))
 
     async def measure(self, concurrency: int, lines: OrderSize, seconds: float) -> BenchmarkMetrics:
         """Place orders for `seconds`, and return their throughput, latency, CPU time and database usage.
@@ -180,7 +191,7 @@ class BenchmarkRunner:
             return None
         self._on_progress("counting the commits before a response")
         host, port = self._target.addresses["order"]
-        orders = iter(OrderGenerator(self._random_seed, {}, OrderSize.ONE, f"{self._run_id}-alone", self._coordination))
+        orders = self._generate_orders({}, OrderSize.ONE, label="alone")
         return await count_commits_before_response(host, port, orders, self._target.database_urls["order"], self._clock)
 
     async def run_baseline(self, concurrency: int, seconds: float = BASELINE_SECONDS) -> BaselineResult:

@@ -10,7 +10,7 @@ import msgspec
 
 from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
 from dockyard.runtime import Clock, IdGenerator
-from shop.load.http_client import HttpConnection, HttpResponse, encode_post
+from shop.load.http_client import ACCESS_ERRORS, HttpConnection, HttpResponse, encode_post
 from shop.load.order_generator import CoordinationMode, GeneratedOrder, build_unknown_product_order
 
 # If the order is still pending after this wait, the client repeats the request with the same idempotency key.
@@ -103,7 +103,9 @@ async def place_over_http(
         DockyardError: If the response is an error that cannot be retried.
     """
     body = msgspec.json.encode(order.body)
-    request = encode_post(host, "/v1/orders", body, key=order.key, wait_seconds=get_wait_seconds(order), traced=traced)
+    request = encode_post(
+        host, "/v1/orders", body, key=order.key, token=order.token, wait_seconds=get_wait_seconds(order), traced=traced
+    )
     started_at, window = clock.monotonic(), RetryWindow(clock)
     for attempt in window.attempts():
         try:
@@ -126,7 +128,7 @@ async def place_over_http(
     raise outage_error()
 
 
-async def check_coordination_allowed(host: str, port: int, coordination: str, clock: Clock) -> None:
+async def check_coordination_allowed(host: str, port: int, coordination: str, token: str, clock: Clock) -> None:
     """Check that the platform accepts orders in a coordination mode before a load test starts.
 
     Only the uncoordinated (naive) mode can be disabled. The check orders an unknown product, which is rejected before
@@ -137,7 +139,7 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, cl
     """
     if coordination != CoordinationMode.NAIVE:
         return
-    probe = build_unknown_product_order(IdGenerator(clock).new("probe"), coordination)
+    probe = build_unknown_product_order(IdGenerator(clock).new("probe"), coordination, token)
     connection = HttpConnection(host, port)
     try:
         await place_over_http(connection, host, probe, clock)
@@ -182,7 +184,7 @@ async def run_closed_loop(
 ) -> None:
     """Keep `concurrency` orders in flight until the monotonic `deadline`, then wait for the last ones to finish.
 
-    The clients are spread evenly over `addresses`, which are (host, port) pairs.
+    The clients are spread evenly over `addresses`, which are (host, port) pairs. A 401 or 403 ends the run.
     """
 
     async def run_client(host: str, port: int) -> None:
@@ -192,6 +194,8 @@ async def run_closed_loop(
                 order = next(orders)
                 try:
                     results.finished.append(await place_over_http(connection, host, order, clock, traced=traced))
+                except ACCESS_ERRORS:
+                    raise
                 except DockyardError as error:
                     results.failed.append((order, error.message))
         finally:

@@ -15,9 +15,10 @@ from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport, audit_databases
 from shop.load.closed_loop import LoadResults, check_coordination_allowed, place_over_http
 from shop.load.grpc_client import place_over_grpc
-from shop.load.http_client import HttpConnection, encode_get
+from shop.load.http_client import ACCESS_ERRORS, HttpConnection, encode_get
 from shop.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
 from shop.load.seed import seed_platform
+from shop.load.tokens import sign_tokens
 from shop.order.v1 import order_pb2_grpc
 from shop.order_dispatch import ship_order
 
@@ -123,7 +124,11 @@ class DemoRunner:
         run_id = IdGenerator(clock).new("demo")
         self._run_id = run_id
         self._coordination = coordination
-        generator = OrderGenerator(clock.unix_ms(), SCENARIO_SHARES, OrderSize.TPCC, run_id, coordination)
+        tokens = sign_tokens(platform.issuer)
+        self._staff_token = tokens.staff
+        generator = OrderGenerator(
+            clock.unix_ms(), SCENARIO_SHARES, OrderSize.TPCC, run_id, coordination, tokens=tokens.customers
+        )
         self._remaining: Iterator[GeneratedOrder] = iter([generator.next() for _ in range(order_count)])
         self._results = LoadResults()
         self._killed: list[tuple[str, int]] = []
@@ -136,10 +141,15 @@ class DemoRunner:
         """
         started_at = self._clock.monotonic()
         addresses = http_addresses(self._platform)
-        await check_coordination_allowed(*addresses["order"], self._coordination, self._clock)
+        await check_coordination_allowed(*addresses["order"], self._coordination, self._staff_token, self._clock)
         self._on_progress(0, self._order_count, "loading a catalogue of 1,000 products")
         await seed_platform(
-            addresses, self._clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
+            addresses,
+            self._clock,
+            token=self._staff_token,
+            run_id=self._run_id,
+            stock=INITIAL_STOCK,
+            parcels_per_day=PARCELS_PER_DAY,
         )
         self._on_progress(
             0, self._order_count, f"placing {self._order_count} {self._coordination} orders over REST and gRPC"
@@ -176,8 +186,9 @@ class DemoRunner:
             :SHIPPED_ORDERS_MAX
         ]
         self._report_progress(f"shipping {len(order_ids)} confirmed orders")
+        headers = {"authorization": f"Bearer {self._staff_token}"}
         async with (
-            open_client(self._platform.urls, self._clock, SETTLE_TIMEOUT_SECONDS) as services,
+            open_client(self._platform.urls, self._clock, SETTLE_TIMEOUT_SECONDS, headers=headers) as services,
             asyncio.TaskGroup() as group,
         ):
             tasks = [group.create_task(ship_order(services, order_id)) for order_id in order_ids]
@@ -188,6 +199,8 @@ class DemoRunner:
         for order in self._remaining:
             try:
                 self._results.finished.append(await place_over_http(connection, host, order, self._clock, traced=True))
+            except ACCESS_ERRORS:
+                raise
             except DockyardError as error:
                 self._results.failed.append((order, error.message))
             self._report_progress("")
@@ -197,6 +210,8 @@ class DemoRunner:
         for order in self._remaining:
             try:
                 self._results.finished.append(await place_over_grpc(stub, order, self._clock))
+            except ACCESS_ERRORS:
+                raise
             except DockyardError as error:
                 self._results.failed.append((order, error.message))
             self._report_progress("")
@@ -225,8 +240,7 @@ class DemoRunner:
         if chosen is None:
             return None
         connection = HttpConnection(*address)
-        response = await connection.send(
-            encode_get(address[0], f"/v1/orders/{chosen.order_id}/timeline"), TIMELINE_TIMEOUT_SECONDS
-        )
+        request = encode_get(address[0], f"/v1/orders/{chosen.order_id}/timeline", token=chosen.order.token)
+        response = await connection.send(request, TIMELINE_TIMEOUT_SECONDS)
         connection.close()
         return msgspec.json.decode(response.body, type=OrderTimelineResponse)

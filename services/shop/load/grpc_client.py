@@ -45,11 +45,11 @@ async def place_over_grpc(
         OrderTimeoutError: If the order is still pending after its timeout.
         DockyardError: If an error cannot be retried, or no attempt succeeds for `OUTAGE_SECONDS_MAX`.
     """
-    request = _build_request(order)
+    request, metadata = _build_request(order), (("authorization", f"Bearer {order.token}"),)
     started_at, window = clock.monotonic(), RetryWindow(clock)
     for attempt in window.attempts():
         try:
-            response = await stub.PlaceOrder(request, timeout=PREFER_WAIT_SECONDS + 5)
+            response = await stub.PlaceOrder(request, metadata=metadata, timeout=PREFER_WAIT_SECONDS + 5)
         except grpc.aio.AioRpcError as rpc_error:
             error = from_rpc_error(rpc_error)
             if not isinstance(error, RETRYABLE_ERRORS):
@@ -70,7 +70,6 @@ def _build_request(order: GeneratedOrder) -> order_pb2.PlaceOrderRequest:
     body = order.body
     return order_pb2.PlaceOrderRequest(
         idempotency_key=order.key,
-        customer_id=body["customer_id"],
         lines=[kernel_pb2.Line(**line) for line in body["lines"]],
         card_token=body["card_token"],
         ship_to=kernel_pb2.Address(**body["ship_to"]),

@@ -10,12 +10,15 @@ from typing import cast
 import httptools
 import msgspec
 
-from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.errors import InDoubtError, PermissionDeniedError, UnauthenticatedError, UnavailableError
 from dockyard.telemetry import UNTRACED_TRACEPARENT
 
 UNSAMPLED_TRACE_HEADER = f"traceparent: {UNTRACED_TRACEPARENT}\r\n"
 # No Dockyard service sends a larger response.
 BODY_BYTES_MAX = 4 * 1024 * 1024
+ACCESS_ERRORS = (UnauthenticatedError, PermissionDeniedError)
+"""Errors that end a load test at once. A retry cannot succeed, and counting them would hide a wrong setup."""
+ACCESS_ERROR_BY_STATUS = {401: UnauthenticatedError, 403: PermissionDeniedError}
 
 
 class HttpResponse(msgspec.Struct, frozen=True):
@@ -91,6 +94,8 @@ class HttpConnection:
         Raises:
             UnavailableError: If connecting failed, so the request was not sent.
             InDoubtError: If the request was sent and no valid response arrived in time.
+            UnauthenticatedError: If the response is a 401.
+            PermissionDeniedError: If the response is a 403.
         """
         protocol = await self._connect()
         assert protocol.transport is not None
@@ -100,9 +105,16 @@ class HttpConnection:
         protocol.transport.write(request)
         timer = loop.call_later(timeout_seconds, protocol.time_out, timeout_seconds)
         try:
-            return await response_future
+            response = await response_future
         finally:
             timer.cancel()
+        if error_class := ACCESS_ERROR_BY_STATUS.get(response.status):
+            raise error_class(
+                f"{self._host}:{self._port} refused the load test's token with HTTP {response.status}"
+                f" ({response.body[:300].decode(errors='replace')}):"
+                " check that the service trusts the development key of this --home or --target"
+            )
+        return response
 
     async def _connect(self) -> _HttpClientProtocol:
         if self._protocol is not None and self._protocol.transport is not None:
@@ -121,8 +133,10 @@ class HttpConnection:
         self._protocol = None
 
 
-def encode_post(host: str, path: str, body: bytes, *, key: str, wait_seconds: int = 0, traced: bool = False) -> bytes:
-    """Encode an HTTP POST request as raw bytes, with an idempotency key and an optional `Prefer: wait` header.
+def encode_post(
+    host: str, path: str, body: bytes, *, key: str, token: str = "", wait_seconds: int = 0, traced: bool = False
+) -> bytes:
+    """Encode an HTTP POST request as raw bytes, with an idempotency key, and optionally a token and `Prefer: wait`.
 
     Unless `traced`, the request carries an unsampled trace context, so that a benchmark does not measure tracing.
     """
@@ -130,10 +144,15 @@ def encode_post(host: str, path: str, body: bytes, *, key: str, wait_seconds: in
     prefer = f"Prefer: wait={wait_seconds}\r\n" if wait_seconds else ""
     headers = (
         f"POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nIdempotency-Key: {key}\r\n"
-        f"{prefer}{trace}Content-Length: {len(body)}\r\n\r\n"
+        f"{_format_authorization(token)}{prefer}{trace}Content-Length: {len(body)}\r\n\r\n"
     )
     return headers.encode("ascii") + body
 
 
-def encode_get(host: str, path: str) -> bytes:
-    return f"GET {path} HTTP/1.1\r\nHost: {host}\r\n{UNSAMPLED_TRACE_HEADER}\r\n".encode("ascii")
+def encode_get(host: str, path: str, *, token: str) -> bytes:
+    headers = f"Host: {host}\r\n{_format_authorization(token)}{UNSAMPLED_TRACE_HEADER}"
+    return f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode("ascii")
+
+
+def _format_authorization(token: str) -> str:
+    return f"Authorization: Bearer {token}\r\n" if token else ""

@@ -1,7 +1,7 @@
 """A generator of random orders for 1,000 products, modelled on New-Order in TPC-C v5.11 (§2.1.6, §2.4.1)."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import StrEnum
 from random import Random
 from typing import Any
@@ -70,11 +70,12 @@ CARD_TOKENS: Mapping[OrderFailureScenario, str] = {
 
 @dataclass(frozen=True, slots=True)
 class GeneratedOrder:
-    """An order request generated for a load test: its idempotency key, the failure it triggers, and its JSON body."""
+    """An order request for a load test: its idempotency key, simulated failure, JSON body and customer's token."""
 
     key: str
     scenario: OrderFailureScenario
     body: dict[str, Any]
+    token: str = field(repr=False)
 
     @property
     def timeout_seconds(self) -> float:
@@ -107,16 +108,15 @@ def _build_product(sku: str, price_minor: int, on_hand: int) -> dict[str, Any]:
     }
 
 
-def build_unknown_product_order(key: str, coordination: str) -> GeneratedOrder:
+def build_unknown_product_order(key: str, coordination: str, token: str) -> GeneratedOrder:
     """Build an order for a product that does not exist, which every coordination mode rejects immediately."""
     body = {
-        "customer_id": "probe",
         "lines": [{"sku": UNKNOWN_SKU, "quantity": 1}],
         "card_token": "tok_ok",
         "ship_to": build_address(1, SERVED_ZONES[0]),
         "coordination": coordination,
     }
-    return GeneratedOrder(key, OrderFailureScenario.UNKNOWN_ITEM, body)
+    return GeneratedOrder(key, OrderFailureScenario.UNKNOWN_ITEM, body, token)
 
 
 def build_address(number: int, zone: str) -> dict[str, str]:
@@ -137,7 +137,8 @@ def nurand(random: Random, a: int, c: int, low: int, high: int) -> int:
 class OrderGenerator:
     """An endless, reproducible generator of random orders for load tests.
 
-    `shares` gives the probability of each simulated failure, such as a declined card.
+    `shares` gives the probability of each simulated failure, such as a declined card. `tokens` holds one access token
+    per customer.
     """
 
     def __init__(
@@ -147,6 +148,8 @@ class OrderGenerator:
         lines: OrderSize,
         key_prefix: str,
         coordination: str = "orchestrated",
+        *,
+        tokens: Sequence[str],
     ) -> None:
         self._random = Random(seed)
         self._item_c = self._random.randint(0, ITEM_A)
@@ -155,6 +158,7 @@ class OrderGenerator:
         self._lines = lines
         self._key_prefix = key_prefix
         self._coordination = coordination
+        self._tokens = tokens
         self._count = 0
 
     def __iter__(self) -> Iterator[GeneratedOrder]:
@@ -164,9 +168,8 @@ class OrderGenerator:
     def next(self) -> GeneratedOrder:
         self._count += 1
         scenario = self._pick_scenario()
-        customer = nurand(self._random, CUSTOMER_A, self._customer_c, 1, CUSTOMER_COUNT)
+        customer = nurand(self._random, CUSTOMER_A, self._customer_c, 1, len(self._tokens))
         body = {
-            "customer_id": f"cust-{customer:04d}",
             "lines": self._generate_lines(scenario),
             "card_token": CARD_TOKENS.get(scenario, "tok_ok"),
             "ship_to": self._generate_address(
@@ -174,7 +177,7 @@ class OrderGenerator:
             ),
             "coordination": self._coordination,
         }
-        return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body)
+        return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body, self._tokens[customer - 1])
 
     def _pick_scenario(self) -> OrderFailureScenario:
         roll = self._random.random()

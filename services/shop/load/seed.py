@@ -25,40 +25,40 @@ ServiceAddresses = Mapping[str, tuple[str, int]]
 
 
 async def seed_platform(
-    addresses: ServiceAddresses, clock: Clock, *, run_id: str, stock: int, parcels_per_day: int
+    addresses: ServiceAddresses, clock: Clock, *, token: str, run_id: str, stock: int, parcels_per_day: int
 ) -> None:
     """Create the load test's products and carriers, and wait until the catalogue has reached the order service.
 
     Repeating the call is safe. Existing products keep their stock. With a new `run_id`, their prices and the carriers'
-    capacities are set again.
+    capacities are set again. `token` needs the scopes for the catalogue and the carriers.
     """
     products = build_catalogue(Random(0), stock)  # A fixed seed gives the same catalogue on every run.
     async with asyncio.TaskGroup() as group:
-        group.create_task(_create_products(addresses["inventory"], products, run_id, clock))
-        group.create_task(_create_carriers(addresses["shipping"], run_id, parcels_per_day, clock))
-    await _wait_for_catalogue(addresses["order"], run_id, clock)
+        group.create_task(_create_products(addresses["inventory"], products, token, run_id, clock))
+        group.create_task(_create_carriers(addresses["shipping"], token, run_id, parcels_per_day, clock))
+    await _wait_for_catalogue(addresses["order"], token, run_id, clock)
 
 
 async def _create_products(
-    address: tuple[str, int], products: Sequence[dict[str, Any]], run_id: str, clock: Clock
+    address: tuple[str, int], products: Sequence[dict[str, Any]], token: str, run_id: str, clock: Clock
 ) -> None:
     connection = HttpConnection(*address)
     for start in range(0, len(products), PRODUCTS_PER_REQUEST):
         body = msgspec.json.encode({"products": products[start : start + PRODUCTS_PER_REQUEST]})
-        await _send_with_retries(
-            connection, encode_post(address[0], "/v1/products", body, key=f"{run_id}-products-{start}"), clock
-        )
+        request = encode_post(address[0], "/v1/products", body, key=f"{run_id}-products-{start}", token=token)
+        await _send_with_retries(connection, request, clock)
     connection.close()
 
 
-async def _create_carriers(address: tuple[str, int], run_id: str, parcels_per_day: int, clock: Clock) -> None:
+async def _create_carriers(
+    address: tuple[str, int], token: str, run_id: str, parcels_per_day: int, clock: Clock
+) -> None:
     connection = HttpConnection(*address)
     zones = [{"zone": zone, "parcels_per_day": parcels_per_day} for zone in SERVED_ZONES]
     for carrier_id, name in CARRIERS:
         body = msgspec.json.encode({"carrier_id": carrier_id, "name": name, "zones": zones})
-        await _send_with_retries(
-            connection, encode_post(address[0], "/v1/carriers", body, key=f"{run_id}-{carrier_id}"), clock
-        )
+        request = encode_post(address[0], "/v1/carriers", body, key=f"{run_id}-{carrier_id}", token=token)
+        await _send_with_retries(connection, request, clock)
     connection.close()
 
 
@@ -78,7 +78,7 @@ async def _send_with_retries(connection: HttpConnection, request: bytes, clock: 
     )
 
 
-async def _wait_for_catalogue(address: tuple[str, int], run_id: str, clock: Clock) -> None:
+async def _wait_for_catalogue(address: tuple[str, int], token: str, run_id: str, clock: Clock) -> None:
     """Wait until the order service's copy of the catalogue contains the last product that was created.
 
     Probe orders are rejected as `unknown-product` until then. The last product is sold out, so a probe never deducts
@@ -90,7 +90,7 @@ async def _wait_for_catalogue(address: tuple[str, int], run_id: str, clock: Cloc
     while clock.monotonic() < deadline:
         attempt += 1
         response = await _send_with_retries(
-            connection, _build_probe_request(address[0], f"{run_id}-probe-{attempt}"), clock
+            connection, _build_probe_request(address[0], f"{run_id}-probe-{attempt}", token), clock
         )
         if b"unknown-product" not in response.body:
             connection.close()
@@ -101,12 +101,11 @@ async def _wait_for_catalogue(address: tuple[str, int], run_id: str, clock: Cloc
     )
 
 
-def _build_probe_request(host: str, key: str) -> bytes:
+def _build_probe_request(host: str, key: str, token: str) -> bytes:
     address = {"name": "Probe", "street": "Quay 1", "city": "Dockside", "postcode": "00001", "zone": SERVED_ZONES[0]}
     body = {
-        "customer_id": "probe",
         "lines": [{"sku": SOLD_OUT_SKU, "quantity": 1}],
         "card_token": "tok_ok",
         "ship_to": address,
     }
-    return encode_post(host, "/v1/orders", msgspec.json.encode(body), key=key, wait_seconds=10)
+    return encode_post(host, "/v1/orders", msgspec.json.encode(body), key=key, token=token, wait_seconds=10)
