@@ -18,6 +18,7 @@ from shop.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
 from shop.drill.failover_load_client import FailoverLoadClient
 from shop.load.order_generator import OrderGenerator, OrderSize
 from shop.load.seed import seed_platform
+from shop.load.tokens import sign_tokens
 from tests.conftest import PlatformFactory
 from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.faults.faulty_platform import FAULT_SECONDS
@@ -52,10 +53,13 @@ def platform(start_platform: PlatformFactory, etcd: EtcdCluster) -> Iterator[Loc
 
 async def test_orders_continue_across_etcd_leader_failures(platform: LocalPlatform, etcd: EtcdCluster) -> None:
     addresses = {name: (process.host, process.http_port) for name, process in platform.addresses.items()}
-    await seed_platform(addresses, CLOCK, run_id=RUN, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
+    tokens = sign_tokens(platform.issuer)
+    await seed_platform(
+        addresses, CLOCK, token=tokens.staff, run_id=RUN, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
+    )
     processes = {name: (HOST, process.http_port) for name, process in platform.replicas("order").items()}
     customers, stop = (
-        FailoverLoadClient(processes, iter(OrderGenerator(1, {}, OrderSize.ONE, RUN)), CLOCK),
+        FailoverLoadClient(processes, iter(OrderGenerator(1, {}, OrderSize.ONE, RUN, tokens=tokens.customers)), CLOCK),
         asyncio.Event(),
     )
 

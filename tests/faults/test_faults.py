@@ -193,10 +193,8 @@ def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) 
 
     harness = faulty.harness
     with faulty.network.cut("psp"):
-        bodies = [
-            harness.shop.body(lines={"lamp": 1}, customer=f"customer-{number}") for number in range(2 * ORDERS_MIN)
-        ]
-        requests = [OrderSubmission(fresh_key("waits"), body) for body in bodies]
+        body = harness.shop.body(lines={"lamp": 1})
+        requests = [OrderSubmission(fresh_key("waits"), body, f"customer-{number}") for number in range(2 * ORDERS_MIN)]
         for item in requests:
             harness.place(item)
         assert wait_until(is_breaker_open, SystemClock(), PROGRESS_TIMEOUT_SECONDS)
@@ -284,14 +282,15 @@ def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: Fault
 
 
 def start_second_replica(faulty: FaultyPlatform, service: str) -> tuple[ForkedService, str]:
-    """Start a second replica of a service, and return it with a gRPC address that covers both replicas."""
+    """Start a second replica of a service, and return it with an internal gRPC address that covers both replicas."""
     environ = faulty.platform.environment(service)
-    ports = {name: str(free_port()) for name in ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")}
+    names = ("http_port", "grpc_port", "internal_grpc_port", "admin_http_port", "admin_grpc_port")
+    ports = {name: str(free_port()) for name in names}
     url = f"http://{HOST}:{ports['admin_http_port']}"
     other = ForkedService(service, environ, url, faulty.platform.home.log(f"{service}-other"))
     other.start(**ports)
-    first = environ[f"DOCKYARD_{service.upper()}_GRPC_PORT"]
-    return other, f"ipv4:{HOST}:{first},{HOST}:{ports['grpc_port']}"
+    first = environ[f"DOCKYARD_{service.upper()}_INTERNAL_GRPC_PORT"]
+    return other, f"ipv4:{HOST}:{first},{HOST}:{ports['internal_grpc_port']}"
 
 
 @pytest.mark.sweep

@@ -66,10 +66,12 @@ class FailoverLoadClient:
         names = [*self._addresses]
         index = names.index(first_replica)
         connections = {name: HttpConnection(*self._addresses[name]) for name in names[index:] + names[:index]}
-        while not stop.is_set():
-            await self._place_order(next(self._orders), connections)
-        for connection in connections.values():
-            connection.close()
+        try:
+            while not stop.is_set():
+                await self._place_order(next(self._orders), connections)
+        finally:
+            for connection in connections.values():
+                connection.close()
 
     async def _place_order(self, order: GeneratedOrder, connections: Mapping[str, HttpConnection]) -> None:
         names = [*connections]

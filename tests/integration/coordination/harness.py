@@ -52,10 +52,11 @@ def expect(condition: bool, message: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class OrderSubmission:
-    """The body and idempotency key of a request to place an order. Retries reuse both."""
+    """The idempotency key, body and customer of a request to place an order. Retries reuse all three."""
 
     key: str
     body: Mapping[str, Any]
+    customer: str = "ada"
 
     @property
     def coordination(self) -> str:
@@ -162,10 +163,17 @@ class CoordinationHarness:
 
     def send(self, request: OrderSubmission, wait_seconds: int = 0) -> httpx.Response | None:
         """Send a request to place an order once, and return the response, or None on a connection error or timeout."""
+        headers = {**self.shop.user(request.customer), "prefer": f"wait={wait_seconds}"}
+        return self._post("/v1/orders", request.body, request.key, headers)
+
+    def _post(self, path: str, body: Any, key: str, headers: Mapping[str, str]) -> httpx.Response | None:
         try:
-            return self.shop.post("order", "/v1/orders", request.body, key=request.key, prefer=f"wait={wait_seconds}")
+            response = self.shop.post("order", path, body, key=key, **headers)
         except httpx.HTTPError:
             return None
+        # Not a `ContractViolationError`, which some tests expect.
+        assert response.status_code not in {401, 403}, f"the test's token was refused: {response.text}"
+        return response
 
     def place(self, request: OrderSubmission) -> str:
         """Send a request to place an order until it is accepted, and return the order id."""
@@ -207,15 +215,12 @@ class CoordinationHarness:
         return customer
 
     def cancel(self, order_id: str) -> None:
-        """Send a request to cancel an order until the order service accepts it."""
+        """Send a request to cancel one of ada's orders until the order service accepts it."""
         key = fresh_key("cancel")
 
         def try_send() -> bool:
-            try:
-                response = self.shop.post("order", f"/v1/orders/{order_id}/cancel", {"reason": "rain"}, key=key)
-            except httpx.HTTPError:
-                return False
-            return response.status_code in {200, 202}
+            response = self._post(f"/v1/orders/{order_id}/cancel", {"reason": "rain"}, key, self.shop.user("ada"))
+            return response is not None and response.status_code in {200, 202}
 
         expect(
             wait_until(try_send, SystemClock(), OUTCOME_TIMEOUT_SECONDS),

@@ -18,7 +18,7 @@ from shop.drill.open_loop_load import (
 )
 from shop.load.order_generator import GeneratedOrder, OrderFailureScenario
 
-ORDER = GeneratedOrder("key", OrderFailureScenario.NONE, {"coordination": "orchestrated"})
+ORDER = GeneratedOrder("key", OrderFailureScenario.NONE, {"coordination": "orchestrated"}, "token")
 
 
 def test_only_orders_finished_in_time_count_as_served() -> None:

@@ -22,7 +22,7 @@ STOCK_LOST = GuaranteeViolation("G5", "stock-lost", ("lamp",), "7 on hand")
 
 
 def make_demo_result(coordination: str, *violations: GuaranteeViolation) -> DemoResult:
-    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", coordination)
+    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", coordination, tokens=["token"])
     results = LoadResults(
         finished=[FinishedOrderResult(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
         failed=[(orders.next(), "ord_1 is still pending after 15 s")] if violations else [],

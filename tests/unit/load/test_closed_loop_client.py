@@ -45,7 +45,7 @@ async def stub_order_service(handler: Callable[[bytes], StubHttpResponse]) -> As
 
 
 def generate_order(coordination: str) -> GeneratedOrder:
-    return OrderGenerator(1, {}, OrderSize.ONE, "run", coordination).next()
+    return OrderGenerator(1, {}, OrderSize.ONE, "run", coordination, tokens=["token"]).next()
 
 
 async def place_order(port: int, order: GeneratedOrder, clock: ManualClock) -> str:
@@ -111,7 +111,7 @@ async def test_retries_are_limited_by_time_and_not_by_count(
 async def test_naive_not_allowed_error_suggests_allow_naive() -> None:
     async with stub_order_service(lambda _: (400, {"code": "naive-not-allowed"})) as port:
         with pytest.raises(InvalidRequestError, match=r"dockyard up --set order\.allow_naive=true"):
-            await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, ManualClock())
+            await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, "token", ManualClock())
 
 
 async def test_naive_probe_orders_an_unknown_product() -> None:
@@ -122,7 +122,7 @@ async def test_naive_probe_orders_an_unknown_product() -> None:
         return 201, {"order_id": "ord_1", "status": "rejected"}
 
     async with stub_order_service(respond_rejected) as port:
-        await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, ManualClock())
+        await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, "token", ManualClock())
     (request,) = requests
     body = msgspec.json.decode(request.partition(b"\r\n\r\n")[2])
     assert body["coordination"] == "naive"
@@ -138,5 +138,5 @@ async def test_only_naive_mode_is_probed() -> None:
 
     async with stub_order_service(respond_not_allowed) as port:
         for coordination in set(CoordinationMode) - {CoordinationMode.NAIVE}:
-            await check_coordination_allowed(HOST, port, coordination, ManualClock())
+            await check_coordination_allowed(HOST, port, coordination, "token", ManualClock())
     assert requests == []

@@ -1,0 +1,88 @@
+"""Tests that the load generators sign in as many customers, and stop at once if a service refuses a token."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from itertools import islice
+
+import pytest
+from joserfc import jwt
+from joserfc.jwk import ECKey
+
+from dockyard.errors import DockyardError, PermissionDeniedError, UnauthenticatedError
+from dockyard.runtime.clock import SystemClock
+from shop.compare.order_placement import OrderPlacementResults, place_orders
+from shop.drill.failover_load_client import FailoverLoadClient
+from shop.drill.load_subprocess import run_in_subprocess
+from shop.drill.open_loop_load import OpenLoopLoadGenerator
+from shop.load.closed_loop import LoadResults, run_closed_loop
+from shop.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
+from shop.load.tokens import sign_tokens
+from tests.tokens import ISSUER
+from tests.unit.load.test_closed_loop_client import HOST, StubHttpResponse, stub_order_service
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+CLOCK = SystemClock()
+TOKEN = "the-token"
+
+Address = tuple[str, int]
+Orders = Iterator[GeneratedOrder]
+
+
+async def closed_loop(address: Address, orders: Orders) -> None:
+    await run_closed_loop([address], orders, 1, CLOCK.monotonic() + WAIT_TIMEOUT_SECONDS, CLOCK, LoadResults())
+
+
+async def open_loop(address: Address, orders: Orders) -> None:
+    generator = OpenLoopLoadGenerator(address, orders, CLOCK)
+    try:
+        await generator.run(orders_per_s=1 / WAIT_TIMEOUT_SECONDS, seconds=2 * WAIT_TIMEOUT_SECONDS)
+    finally:
+        generator.close()
+
+
+async def failover(address: Address, orders: Orders) -> None:
+    await FailoverLoadClient({"order": address}, orders, CLOCK).run(1, asyncio.Event())
+
+
+async def comparison(address: Address, orders: Orders) -> None:
+    await place_orders(address, [*islice(orders, 2)], 1, WAIT_TIMEOUT_SECONDS, CLOCK, OrderPlacementResults())
+
+
+@pytest.mark.parametrize(("status", "error"), [(401, UnauthenticatedError), (403, PermissionDeniedError)])
+@pytest.mark.parametrize("generate_load", [closed_loop, open_loop, failover, comparison])
+async def test_first_refused_token_ends_the_run(
+    generate_load: Callable[[Address, Orders], Awaitable[None]], status: int, error: type[DockyardError]
+) -> None:
+    requests: list[bytes] = []
+
+    def refuse(request: bytes) -> StubHttpResponse:
+        requests.append(request)
+        return status, {"detail": "wrong key"}
+
+    orders = iter(OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=[TOKEN]))
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), stub_order_service(refuse) as port:
+        with pytest.raises(ExceptionGroup) as raised:
+            await generate_load((HOST, port), orders)
+    assert raised.group_contains(error, match=f"HTTP {status}.*wrong key")
+    (request,) = requests
+    assert f"Authorization: Bearer {TOKEN}\r\n".encode() in request
+
+
+async def be_refused() -> None:
+    raise UnauthenticatedError("wrong key")
+
+
+async def test_refusal_in_the_load_subprocess_ends_the_run() -> None:
+    with pytest.raises(ExceptionGroup) as raised:
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), run_in_subprocess(be_refused):
+            await asyncio.Event().wait()
+    assert raised.group_contains(UnauthenticatedError, match="wrong key")
+
+
+def test_orders_come_from_distinct_customers_without_scopes() -> None:
+    tokens = sign_tokens(ISSUER, customer_count=3)
+    orders = [*islice(OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=tokens.customers), 100)]
+    key = ECKey.import_key(ISSUER.public_key)
+    claims = [jwt.decode(token, key).claims for token in {order.token for order in orders}]
+    assert sorted((item["sub"], item["scope"]) for item in claims) == [(f"cust-000{n}", "") for n in (1, 2, 3)]
+    assert orders[0].token not in repr([orders[0], tokens])
