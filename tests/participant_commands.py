@@ -34,11 +34,13 @@ def make_command(
     )
 
 
-async def send_batch(channel: grpc.aio.Channel, *commands: participant_pb2.Command) -> list[participant_pb2.Result]:
+async def send_batch(
+    channel: grpc.aio.Channel, *commands: participant_pb2.Command, metadata: tuple[tuple[str, str], ...] = PEER_METADATA
+) -> list[participant_pb2.Result]:
     """Send commands in one `ExecuteBatch` call and return their results."""
     method = participant_pb2_grpc.ParticipantServiceStub(channel).ExecuteBatch
     response = await call_unary(
-        method, participant_pb2.ExecuteBatchRequest(commands=commands), WAIT_TIMEOUT_SECONDS, PEER_METADATA
+        method, participant_pb2.ExecuteBatchRequest(commands=commands), WAIT_TIMEOUT_SECONDS, metadata
     )
     return list(response.results)
 

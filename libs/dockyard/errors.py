@@ -71,7 +71,7 @@ class DockyardError(Exception):
         super().__init__(message)
         self.message = message
         self.code = code or self.default_code
-        self.details = details
+        self.details: Mapping[str, str] = dict(details)
         self.retry_after_seconds = retry_after_seconds
 
     def __repr__(self) -> str:

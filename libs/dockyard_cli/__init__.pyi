@@ -3,6 +3,7 @@ from .api_client import AfterOption as AfterOption
 from .api_client import ApiResponseError as ApiResponseError
 from .api_client import IdempotencyKeyOption as IdempotencyKeyOption
 from .api_client import LimitOption as LimitOption
+from .api_client import auth_headers_at as auth_headers_at
 from .api_client import ensure_platform as ensure_platform
 from .api_client import find_platform as find_platform
 from .api_client import idempotency_header as idempotency_header

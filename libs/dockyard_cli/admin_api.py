@@ -9,11 +9,10 @@ from dockyard.errors import NotFoundError, UnavailableError
 from dockyard_cli.api_client import (
     REQUEST_TIMEOUT_SECONDS,
     ApiResponseError,
+    auth_headers_at,
     find_platform,
-    find_platform_at,
     request_json,
 )
-from dockyard_cli.credentials import bearer_headers, environment_token
 from dockyard_cli.options_and_output import print_stderr
 
 # A copy of dockyard.auth.OPERATOR, so that every command need not import that package.
@@ -52,14 +51,8 @@ def find_admin_apis(home: Path) -> Mapping[str, AdminApi]:
 
 
 def admin_api_at(home: Path, url: str) -> AdminApi:
-    """Return the admin API at a URL that the user gave.
-
-    It gets DOCKYARD_TOKEN if that is set. It gets a development token only if it belongs to the platform in `home`.
-    """
-    token = environment_token()
-    if not token and (platform := find_platform_at(home, url)) and platform.has_development_key:
-        token = platform.token("", OPERATOR)
-    return AdminApi(url, bearer_headers(token))
+    """Return the admin API at a URL that the user gave, with the credentials of `auth_headers_at`."""
+    return AdminApi(url, auth_headers_at(home, url, "", OPERATOR))
 
 
 def discover_services(

@@ -11,7 +11,7 @@ import typer
 
 from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError
 from dockyard_cli.client_tls import tls_verify
-from dockyard_cli.credentials import describe_token_problem
+from dockyard_cli.credentials import bearer_headers, describe_token_problem, environment_token
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, homes_directory
 from dockyard_cli.options_and_output import print_stderr
 from dockyard_cli.system import HOST, describe_missing_file
@@ -95,11 +95,23 @@ def find_platform_at(home: Path, address: str) -> "PlatformEndpoints | None":
     if home.is_file():
         deployment = RemoteDeployment.from_file(home)
         addresses = [url for item in deployment.services.values() for url in (item.admin_url, item.grpc_address)]
-        return deployment if listener in map(_parse_listener, addresses) else None
+        return deployment if listener in map(_parse_listener, [*addresses, *deployment.urls.values()]) else None
     platform = LocalPlatform.open(home)
     running = [process for name, process in platform.processes.items() if name in platform.state.running]
     listeners = {(host, port) for process in running for port in process.ports for host in (HOST, "localhost")}
     return platform if listener in listeners and platform.is_up() else None
+
+
+def auth_headers_at(home: Path, url: str, subject: str, *scopes: str) -> dict[str, str]:
+    """Return the `authorization` header for a URL that the user gave, or no header if there is no token for it.
+
+    The URL gets DOCKYARD_TOKEN if that is set. It gets a development token for `subject` with `scopes` only if it
+    belongs to the platform in `home`. An empty subject means the operating system's user.
+    """
+    token = environment_token()
+    if not token and (platform := find_platform_at(home, url)) and platform.has_development_key:
+        token = platform.token(subject, *scopes)
+    return bearer_headers(token)
 
 
 def _parse_listener(address: str) -> tuple[str, int | None] | None:

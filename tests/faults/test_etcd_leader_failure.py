@@ -53,7 +53,7 @@ def platform(start_platform: PlatformFactory, etcd: EtcdCluster) -> Iterator[Loc
 
 async def test_orders_continue_across_etcd_leader_failures(platform: LocalPlatform, etcd: EtcdCluster) -> None:
     addresses = {name: (process.host, process.http_port) for name, process in platform.addresses.items()}
-    tokens = sign_tokens(platform.issuer)
+    tokens = sign_tokens(platform)
     await seed_platform(
         addresses, CLOCK, token=tokens.staff, run_id=RUN, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
     )

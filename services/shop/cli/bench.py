@@ -138,7 +138,7 @@ def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
     from shop.load.benchmark import BenchmarkTarget
     from shop.load.tokens import sign_tokens
 
-    addresses, tokens = http_addresses(platform), sign_tokens(platform.issuer)
+    addresses, tokens = http_addresses(platform), sign_tokens(platform)
     if not isinstance(platform, LocalPlatform):
         return BenchmarkTarget(addresses, tokens, audit_database_urls(platform), {})
     pids = {name: platform.pid(name) for name in platform.processes}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli import HostEnvironmentError, find_platform, request_json
+from dockyard_cli import HostEnvironmentError, auth_headers_at, find_platform, request_json
 
 if TYPE_CHECKING:
     from dockyard_cli import PlatformOptions
@@ -40,10 +40,12 @@ def sign_in(home: Path, service: str, *, subject: str = "", scope: str = "", url
         service: The service's name.
         subject: The user's id. Defaults to the operating system user's name.
         scope: The staff scope that the command needs. A customer needs none.
-        url: The service's URL. Defaults to the platform's.
+        url: The service's URL. Defaults to the platform's. Any other server gets no development token.
     """
+    if url:
+        return SignedInClient(url, auth_headers_at(home, url, subject, *scope.split()))
     platform = find_platform(home)
-    return SignedInClient(url or platform.urls[service], platform.auth_headers(subject, *scope.split()))
+    return SignedInClient(platform.urls[service], platform.auth_headers(subject, *scope.split()))
 
 
 def load_plotter(module: str) -> Callable[[Any, Path], None]:

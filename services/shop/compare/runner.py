@@ -425,7 +425,7 @@ def build_target(platform: LocalPlatform) -> BenchmarkTarget:
     """
     addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
     pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
-    return BenchmarkTarget(addresses, sign_tokens(platform.issuer), platform.database_urls, pids, platform.admin_urls)
+    return BenchmarkTarget(addresses, sign_tokens(platform), platform.database_urls, pids, platform.admin_urls)
 
 
 def get_filesystem_type(path: Path) -> str:

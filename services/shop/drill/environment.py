@@ -39,7 +39,7 @@ class DrillEnvironment:
         self.clock = clock
         self.on_progress = on_progress
         self.addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
-        self._tokens = sign_tokens(platform.issuer)
+        self._tokens = sign_tokens(platform)
         self._run_id = IdGenerator(clock).new("drill")
         self._prefix_counter = count()
         self.full_load_p99_ms = 0.0

@@ -124,7 +124,7 @@ class DemoRunner:
         run_id = IdGenerator(clock).new("demo")
         self._run_id = run_id
         self._coordination = coordination
-        tokens = sign_tokens(platform.issuer)
+        tokens = sign_tokens(platform)
         self._staff_token = tokens.staff
         generator = OrderGenerator(
             clock.unix_ms(), SCENARIO_SHARES, OrderSize.TPCC, run_id, coordination, tokens=tokens.customers

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from dockyard.auth import DevelopmentIssuer
+from dockyard_cli import HostEnvironmentError, PlatformEndpoints
 from shop.load.order_generator import CUSTOMER_COUNT
 from shop.scopes import CARRIERS, CATALOGUE, DISPATCH, ORDERS
 
@@ -23,13 +23,23 @@ class LoadTokens:
     customers: tuple[str, ...] = field(repr=False)
 
 
-def sign_tokens(issuer: DevelopmentIssuer, customer_count: int = CUSTOMER_COUNT) -> LoadTokens:
-    """Sign the tokens of one staff member and of the customers, 3,000 by default, with a platform's development key."""
+def sign_tokens(platform: PlatformEndpoints) -> LoadTokens:
+    """Sign the tokens of one staff member and 3,000 customers with a platform's development key.
+
+    Raises:
+        HostEnvironmentError: If the platform has no development key.
+    """
+    if not platform.has_development_key:
+        raise HostEnvironmentError(
+            "a load test signs in as many customers, so it needs the platform's development key and cannot use"
+            " DOCKYARD_TOKEN: use `dockyard up`, or a deployment from `dockyard secrets create --development-key`"
+        )
+    issuer = platform.issuer
 
     def sign(subject: str, *scopes: str) -> str:
         return issuer.issue(subject, scopes, lifetime_seconds=LIFETIME_SECONDS)
 
     return LoadTokens(
         staff=sign("load-test", CATALOGUE, CARRIERS, DISPATCH, ORDERS),
-        customers=tuple(sign(f"cust-{number:04d}") for number in range(1, customer_count + 1)),
+        customers=tuple(sign(f"cust-{number:04d}") for number in range(1, CUSTOMER_COUNT + 1)),
     )

@@ -247,7 +247,8 @@ async def test_violation_injected_with_sql_is_detected(
         name: await shared_database(directory, CLEAN_ORDER_SQL[name]) for name, directory in migrations.items()
     }
     databases[service] = await make_database("audit", migrations[service], CLEAN_ORDER_SQL[service])
-    await execute(databases[service], corruption)
+    # The role owns the table of immutable events, so it can give itself the privileges to corrupt them.
+    await execute(databases[service], "GRANT UPDATE, DELETE ON events TO CURRENT_USER", corruption)
     violations = [
         f"{violation.guarantee} {violation.rule} {violation.ids[0]}"
         for violation in (await scan(databases)).collect_violations()

@@ -18,6 +18,7 @@ from dockyard.participant.barrier import Operation
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO
 from dockyard.v1 import participant_pb2
+from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from order.domain import Address, OrderLine
 from order.saga import CheckoutInput
@@ -389,7 +390,7 @@ def send_command(
     results: list[Any] = []
 
     def is_finished() -> bool:
-        results[:] = asyncio.run(_execute(harness.platform.services[service].grpc_address, command))
+        results[:] = asyncio.run(_execute(harness.platform, service, command))
         return bool(results[0].fault.code != RequestInProgressError.default_code)
 
     message = f"{service} did not finish {operation} {effect.name}"
@@ -397,6 +398,9 @@ def send_command(
     return results[0]
 
 
-async def _execute(address: str, command: participant_pb2.Command) -> list[participant_pb2.Result]:
-    async with grpc.aio.insecure_channel(address) as channel:
-        return await send_batch(channel, command)
+async def _execute(
+    platform: LocalPlatform, service: str, command: participant_pb2.Command
+) -> list[participant_pb2.Result]:
+    """Send a command to a participant with the credentials of the order service."""
+    async with grpc.aio.insecure_channel(platform.services[service].internal_grpc_address) as channel:
+        return await send_batch(channel, command, metadata=platform.peer_metadata("order", service))

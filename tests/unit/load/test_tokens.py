@@ -10,6 +10,8 @@ from joserfc.jwk import ECKey
 
 from dockyard.errors import DockyardError, PermissionDeniedError, UnauthenticatedError
 from dockyard.runtime.clock import SystemClock
+from dockyard_cli import HostEnvironmentError
+from dockyard_cli.remote_deployment import RemoteDeployment
 from shop.compare.order_placement import OrderPlacementResults, place_orders
 from shop.drill.failover_load_client import FailoverLoadClient
 from shop.drill.load_subprocess import run_in_subprocess
@@ -79,10 +81,17 @@ async def test_refusal_in_the_load_subprocess_ends_the_run() -> None:
     assert raised.group_contains(UnauthenticatedError, match="wrong key")
 
 
-def test_orders_come_from_distinct_customers_without_scopes() -> None:
-    tokens = sign_tokens(ISSUER, customer_count=3)
+def test_each_customer_has_its_own_token_without_scopes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKYARD_TOKEN", TOKEN)
+    tokens = sign_tokens(RemoteDeployment({}, development_key=ISSUER.private_key))
     orders = [*islice(OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=tokens.customers), 100)]
     key = ECKey.import_key(ISSUER.public_key)
     claims = [jwt.decode(token, key).claims for token in {order.token for order in orders}]
-    assert sorted((item["sub"], item["scope"]) for item in claims) == [(f"cust-000{n}", "") for n in (1, 2, 3)]
+    assert len({item["sub"] for item in claims}) == len(claims) > 50
+    assert {item["scope"] for item in claims} == {""}
     assert orders[0].token not in repr([orders[0], tokens])
+
+
+def test_platform_without_a_development_key_cannot_be_load_tested() -> None:
+    with pytest.raises(HostEnvironmentError, match="cannot use DOCKYARD_TOKEN"):
+        sign_tokens(RemoteDeployment({}))
