@@ -15,13 +15,13 @@ import grpc
 import httpx
 
 from dockyard.runtime.clock import SystemClock
-from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from dockyard_cli.local.platform import ServiceAddress
+from dockyard_cli.local.platform import LocalPlatform
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from tests.e2e.platform_client import REQUEST_TIMEOUT_SECONDS, SERVED_ADDRESS, fresh_key
+from tests.e2e.platform_client import REQUEST_TIMEOUT_SECONDS, SERVED_ADDRESS, fresh_key, full_access_headers
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 REQUEST_INTERVAL_SECONDS = 0.2
@@ -47,17 +47,18 @@ class BackgroundTrafficStats:
 
 
 @asynccontextmanager
-async def background_traffic(addresses: Mapping[str, ServiceAddress]) -> AsyncIterator[BackgroundTrafficStats]:
+async def background_traffic(platform: LocalPlatform) -> AsyncIterator[BackgroundTrafficStats]:
     """Send requests to every service for the duration of the block, and then wait for those in flight."""
     stats, done = BackgroundTrafficStats(), asyncio.Event()
     async with AsyncExitStack() as closing, asyncio.TaskGroup() as group:
         client = await closing.enter_async_context(httpx.AsyncClient(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False))
         channels = {
             name: await closing.enter_async_context(grpc.aio.insecure_channel(f"{address.host}:{address.grpc_port}"))
-            for name, address in addresses.items()
+            for name, address in platform.addresses.items()
             if address.grpc_port
         }
-        for name, send in {**_http_requests(addresses, client), **_grpc_requests(channels)}.items():
+        metadata = tuple(full_access_headers(platform, "order").items())
+        for name, send in {**_http_requests(platform, client), **_grpc_requests(channels, metadata)}.items():
             group.create_task(_send_until_done(name, send, stats, done))
         try:
             yield stats
@@ -80,8 +81,9 @@ async def _send_until_done(name: str, send: SendRequest, stats: BackgroundTraffi
         await asyncio.sleep(max(REQUEST_INTERVAL_SECONDS - seconds, 0.0))
 
 
-def _http_requests(addresses: Mapping[str, ServiceAddress], client: httpx.AsyncClient) -> Mapping[str, SendRequest]:
-    urls = {name: f"http://{address.host}:{address.http_port}" for name, address in addresses.items()}
+def _http_requests(platform: LocalPlatform, client: httpx.AsyncClient) -> Mapping[str, SendRequest]:
+    urls = {name: f"http://{address.host}:{address.http_port}" for name, address in platform.addresses.items()}
+    credentials = {name: full_access_headers(platform, name) for name in urls}
 
     async def request_with_retry(method: str, url: str, **request: object) -> httpx.Response:
         try:
@@ -89,74 +91,68 @@ def _http_requests(addresses: Mapping[str, ServiceAddress], client: httpx.AsyncC
         except (httpx.RemoteProtocolError, httpx.ReadError):
             return await client.request(method, url, **request)  # type: ignore[arg-type]  # passed through to httpx
 
-    def make_reader(url: str) -> SendRequest:
+    def make_reader(service: str, path: str) -> SendRequest:
         async def read() -> None:
-            (await request_with_retry("GET", url)).raise_for_status()
+            (await request_with_retry("GET", urls[service] + path, headers=credentials[service])).raise_for_status()
 
         return read
 
-    def make_new_connection_reader(url: str) -> SendRequest:
+    def make_new_connection_reader(service: str, path: str) -> SendRequest:
         async def read_on_new_connection() -> None:
             async with httpx.AsyncClient(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False) as new_client:
-                (await new_client.get(url)).raise_for_status()
+                (await new_client.get(urls[service] + path, headers=credentials[service])).raise_for_status()
 
         return read_on_new_connection
 
     async def place_order() -> None:
-        body = {
-            "customer_id": "ada",
-            "lines": [{"sku": "lamp", "quantity": 1}],
-            "card_token": "tok_ok",
-            "ship_to": SERVED_ADDRESS,
-        }
-        headers = {"Idempotency-Key": fresh_key(), "Prefer": f"wait={ORDER_WAIT_SECONDS}"}
+        body = {"lines": [{"sku": "lamp", "quantity": 1}], "card_token": "tok_ok", "ship_to": SERVED_ADDRESS}
+        headers = {**credentials["order"], "Idempotency-Key": fresh_key(), "Prefer": f"wait={ORDER_WAIT_SECONDS}"}
         response = await request_with_retry("POST", urls["order"] + "/v1/orders", json=body, headers=headers)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while response.is_success and response.json()["status"] == "pending":
                 await asyncio.sleep(REQUEST_INTERVAL_SECONDS)
-                response = await request_with_retry("GET", f"{urls['order']}/v1/orders/{response.json()['order_id']}")
+                url = f"{urls['order']}/v1/orders/{response.json()['order_id']}"
+                response = await request_with_retry("GET", url, headers=credentials["order"])
         assert response.is_success and response.json()["status"] == "confirmed", response.text
 
     return {
         "orders over HTTP": place_order,
-        **{f"{name} over HTTP": make_reader(urls[name] + path) for name, path in READ_PATHS.items()},
-        **{
-            f"{name} over new connections": make_new_connection_reader(urls[name] + path)
-            for name, path in READ_PATHS.items()
-        },
+        **{f"{name} over HTTP": make_reader(name, path) for name, path in READ_PATHS.items()},
+        **{f"{name} over new connections": make_new_connection_reader(name, path) for name, path in READ_PATHS.items()},
     }
 
 
-def _grpc_requests(channels: Mapping[str, grpc.aio.Channel]) -> Mapping[str, SendRequest]:
+def _grpc_requests(
+    channels: Mapping[str, grpc.aio.Channel], metadata: tuple[tuple[str, str], ...]
+) -> Mapping[str, SendRequest]:
     orders = order_pb2_grpc.OrderServiceStub(channels["order"])
-    payments = participant_pb2_grpc.ParticipantServiceStub(channels["payment"])
+    payments = payment_pb2_grpc.PaymentServiceStub(channels["payment"])
     products = inventory_pb2_grpc.InventoryServiceStub(channels["inventory"])
     carriers = shipping_pb2_grpc.ShippingServiceStub(channels["shipping"])
 
     async def place_order() -> None:
         request = order_pb2.PlaceOrderRequest(
             idempotency_key=fresh_key(),
-            customer_id="ada",
             lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
             card_token="tok_ok",
             ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
             wait_seconds=ORDER_WAIT_SECONDS,
         )
-        order = (await orders.PlaceOrder(request, timeout=REQUEST_TIMEOUT_SECONDS)).order
+        order = (await orders.PlaceOrder(request, metadata=metadata, timeout=REQUEST_TIMEOUT_SECONDS)).order
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while order.status == order_pb2.ORDER_STATUS_PENDING:
                 await asyncio.sleep(REQUEST_INTERVAL_SECONDS)
                 read = order_pb2.GetOrderRequest(order_id=order.order_id)
-                order = (await orders.GetOrder(read, timeout=REQUEST_TIMEOUT_SECONDS)).order
+                order = (await orders.GetOrder(read, metadata=metadata, timeout=REQUEST_TIMEOUT_SECONDS)).order
         assert order.status == order_pb2.ORDER_STATUS_CONFIRMED, str(order)
 
     def make_call(method: Callable[..., Awaitable[object]], request: object) -> SendRequest:
-        return lambda: method(request, timeout=REQUEST_TIMEOUT_SECONDS)
+        return lambda: method(request, metadata=metadata, timeout=REQUEST_TIMEOUT_SECONDS)
 
     return {
         "orders over gRPC": place_order,
         "order over gRPC": make_call(orders.ListOrders, order_pb2.ListOrdersRequest(customer_id="ada", page_size=1)),
-        "payment over gRPC": make_call(payments.GetTrail, participant_pb2.GetTrailRequest(transaction_id="none")),
+        "payment over gRPC": make_call(payments.GetAccount, payment_pb2.GetAccountRequest(account_id="ada")),
         "inventory over gRPC": make_call(products.GetProduct, inventory_pb2.GetProductRequest(sku="lamp")),
         "shipping over gRPC": make_call(carriers.ListCarriers, shipping_pb2.ListCarriersRequest()),
     }

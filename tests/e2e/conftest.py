@@ -42,7 +42,9 @@ def shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
 @pytest.fixture(scope="package")
 def fuzz_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     """Yield a separate platform for the fuzz tests, whose random prices and carriers would break other tests."""
-    with start_platform(PlatformOptions()) as platform, open_shop(platform):
+    # One user sends all requests, so the default rate limit would keep most orders from the handler.
+    environ = {"order": {"DOCKYARD_ORDER_RATE_LIMIT_ORDERS_PER_10S": "100000"}}
+    with start_platform(PlatformOptions(environ=environ)) as platform, open_shop(platform):
         yield platform
 
 

@@ -1,6 +1,7 @@
 """Tests of the `dockyard dead-letters` command against a running platform."""
 
 import asyncio
+import getpass
 import json
 from typing import Any
 
@@ -14,7 +15,7 @@ INSERT_DEAD_LETTER = """
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
     VALUES ('retired', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
 """
-AUDIT_OPTIONS = ("--operator", "olga", "--reason", "the consumer was retired")
+AUDIT_OPTIONS = ("--reason", "the consumer was retired")
 
 
 async def _insert_dead_letter(url: str) -> None:
@@ -40,7 +41,7 @@ def test_an_operator_lists_a_dead_letter_and_skips_it_with_evidence(platform: Lo
     skipped = run_command(
         platform, "skip", "shipping", dead_letter["message_id"], *AUDIT_OPTIONS, "--evidence", "this is a test order"
     )
-    assert (skipped["action_type"], skipped["operator"]) == ("skip", "olga")
+    assert (skipped["action_type"], skipped["operator"]) == ("skip", getpass.getuser())
     assert run_command(platform, "list")["messages"] == []
     assert run_command(platform, "actions", "shipping")["actions"] == [skipped]
 

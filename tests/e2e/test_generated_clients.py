@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.platform_client import PlatformClient, fresh_key
+from tests.e2e.platform_client import PlatformClient, fresh_key, full_access_headers
 from tests.waiting import eventually
 
 GENERATOR = Path(sys.prefix, "generator/bin/openapi-python-client")
@@ -24,9 +24,9 @@ pytestmark = [
 class GeneratedOpenApiClient:
     """A test wrapper that calls the operations and builds the models of a generated OpenAPI client by name."""
 
-    def __init__(self, package: str, url: str) -> None:
+    def __init__(self, package: str, url: str, headers: dict[str, str]) -> None:
         self._package = package
-        self._client = import_module(f"{package}.client").Client(base_url=url, timeout=40)
+        self._client = import_module(f"{package}.client").Client(base_url=url, headers=headers, timeout=40)
 
     def call(self, tag: str, operation: str, **arguments: Any) -> tuple[int, Any]:
         """Call an API operation through the generated client, and return the status code and parsed body."""
@@ -67,7 +67,12 @@ def clients(
         assert result.returncode == 0, result.stdout + result.stderr
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(directory)
-        by_service = {service: GeneratedOpenApiClient(f"{service}_client", url) for service, url in urls.items()}
+        staff = {service: full_access_headers(shop.platform, service) for service in urls}
+        credentials = staff | {"order": shop.user("generated")}
+        by_service = {
+            service: GeneratedOpenApiClient(f"{service}_client", url, credentials[service])
+            for service, url in urls.items()
+        }
         yield by_service
         for client in by_service.values():
             client.close()
@@ -77,7 +82,7 @@ def test_an_order_is_placed_read_listed_and_cancelled(
     shop: PlatformClient, clients: dict[str, GeneratedOpenApiClient]
 ) -> None:
     order = clients["order"]
-    body = order.model("OrderIn", shop.body(customer="generated"))
+    body = order.model("OrderIn", shop.body())
     status, placed = order.write("orders", "place_order", body=body, prefer="wait=20")
     assert (status, placed.status.value, placed.total.minor_units) == (201, "confirmed", 9800)
 
@@ -87,7 +92,7 @@ def test_an_order_is_placed_read_listed_and_cancelled(
 
     # A single order is read from its events while the read model lags. A list is not.
     def is_listed() -> None:
-        _, page = order.call("orders", "list_orders", customer="generated")
+        _, page = order.call("orders", "list_orders")
         assert [item.order_id for item in page.orders] == [placed.order_id]
 
     eventually(is_listed)

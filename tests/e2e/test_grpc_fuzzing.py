@@ -26,6 +26,7 @@ from shop.inventory.v1 import inventory_pb2
 from shop.order.v1 import order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
 from shop.shipping.v1 import shipping_pb2
+from tests.e2e.platform_client import full_access_headers
 from tests.e2e.random_protobuf_messages import GARBAGE, random_message
 
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
@@ -41,7 +42,9 @@ ADMIN_METHOD_PREFIXES = tuple(
     for contract in (transactions_pb2, projections_pb2, messages_pb2)
     for service in contract.DESCRIPTOR.services_by_name.values()
 )
-# DEADLINE_EXCEEDED is allowed because a request can specify a long wait.
+INTERNAL_METHOD_PREFIXES = ("dockyard.v1.ParticipantService/", "dockyard.v1.CoordinatorService/")
+# DEADLINE_EXCEEDED is allowed because a request can specify a long wait. UNAUTHENTICATED and PERMISSION_DENIED are not,
+# because they mean that the request did not reach the method.
 ALLOWED_STATUS_CODES = {
     "OK",
     "INVALID_ARGUMENT",
@@ -62,7 +65,16 @@ def methods() -> Iterator[tuple[str, str]]:
 
 def port_for(platform: LocalPlatform, service: str, method: str) -> int:
     process = platform.services[service]
+    if method.startswith(INTERNAL_METHOD_PREFIXES):
+        return process.internal_grpc_port
     return process.admin_grpc_port if method.startswith(ADMIN_METHOD_PREFIXES) else process.grpc_port
+
+
+def metadata_for(platform: LocalPlatform, service: str, method: str) -> tuple[tuple[str, str], ...]:
+    """Return the credentials of a service or user that may call a method."""
+    if method.startswith(INTERNAL_METHOD_PREFIXES):
+        return platform.peer_metadata("inventory" if service == "order" else "order", service)
+    return tuple(full_access_headers(platform, service).items())
 
 
 @pytest.fixture(scope="module")
@@ -85,7 +97,8 @@ def test_fuzzed_requests_never_cause_internal_errors(service: str, method: str, 
     with grpc.insecure_channel(f"{HOST}:{port_for(fuzz_platform, service, method)}") as channel:
         # Read every response: a unary call to a streaming method hangs until its deadline if there are two.
         call = channel.unary_stream(f"/{method}", request_serializer=lambda sent: sent, response_deserializer=bytes)
-        statuses = {message: _call_status(call, message) for message in sent}
+        metadata = metadata_for(fuzz_platform, service, method)
+        statuses = {message: _call_status(call, message, metadata) for message in sent}
     unexpected = {
         message: status for message, status in statuses.items() if status.partition(":")[0] not in ALLOWED_STATUS_CODES
     }
@@ -108,18 +121,22 @@ def test_fuzzed_action_requests_never_cause_internal_errors(
         )
         for number, request in enumerate(requests)
     ]
-    with grpc.insecure_channel(fuzz_platform.services[action.participant].grpc_address) as channel:
+    with grpc.insecure_channel(fuzz_platform.services[action.participant].internal_grpc_address) as channel:
         response = participant_pb2_grpc.ParticipantServiceStub(channel).ExecuteBatch(
-            participant_pb2.ExecuteBatchRequest(commands=commands), timeout=CALL_TIMEOUT_SECONDS
+            participant_pb2.ExecuteBatchRequest(commands=commands),
+            metadata=fuzz_platform.peer_metadata("order", action.participant),
+            timeout=CALL_TIMEOUT_SECONDS,
         )
     assert [
         request for request, result in zip(requests, response.results, strict=True) if result.fault.code == "internal"
     ] == []
 
 
-def _call_status(call: "grpc.UnaryStreamMultiCallable[bytes, bytes]", message: bytes) -> str:
+def _call_status(
+    call: "grpc.UnaryStreamMultiCallable[bytes, bytes]", message: bytes, metadata: tuple[tuple[str, str], ...]
+) -> str:
     try:
-        list(call(message, timeout=CALL_TIMEOUT_SECONDS))
+        list(call(message, metadata=metadata, timeout=CALL_TIMEOUT_SECONDS))
     except grpc.RpcError as error:
         return f"{error.code().name}: {error.details()}"
     return "OK"

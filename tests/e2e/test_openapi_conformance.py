@@ -9,6 +9,7 @@ import pytest
 
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
+from tests.e2e.platform_client import full_access_headers
 
 # The number of random requests per operation, which `make fuzz` sets. By default only the coverage phase runs, which
 # tests the boundary values of each schema.
@@ -28,10 +29,11 @@ def test_a_service_conforms_to_its_openapi_document(
     fuzz_platform: LocalPlatform, service: str, urls_attribute: str, tmp_path: Path
 ) -> None:
     url = getattr(fuzz_platform, urls_attribute)[service]
+    headers = [f"--header={name}: {value}" for name, value in full_access_headers(fuzz_platform, service).items()]
     run = subprocess.run(
         [
             Path(sys.executable).with_name("schemathesis"),
-            *("run", f"{url}/openapi.json", *CHECKS, *GENERATION_OPTIONS, f"--seed={SEED}"),
+            *("run", f"{url}/openapi.json", *headers, *CHECKS, *GENERATION_OPTIONS, f"--seed={SEED}"),
             *("--generation-database=none", "--continue-on-failure", "--warnings=off", "--no-color"),
         ],
         cwd=tmp_path,

@@ -62,7 +62,7 @@ def test_an_unreliable_provider_is_retried_and_charges_once(shop: PlatformClient
     customer = fresh_key("retried")
     order = shop.place(card=card, customer=customer).json()
     assert order["status"] == "confirmed"
-    postings = shop.get("payment", f"/v1/accounts/{customer}/postings").json()["postings"]
+    postings = shop.get("payment", f"/v1/accounts/{customer}/postings", **shop.user(customer)).json()["postings"]
     assert [posting["amount"]["minor_units"] for posting in postings] == [9800]
 
 
@@ -77,7 +77,7 @@ def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: Platfor
     key, body = fresh_key(), shop.body()
     first = shop.post("order", "/v1/orders", body, key=key)
     del body["coordination"]
-    headers = {"Idempotency-Key": key, "Content-Type": "application/json"}
+    headers = {**shop.user("ada"), "Idempotency-Key": key, "Content-Type": "application/json"}
     repeat = shop.client.post(first.url, content=json.dumps(body, indent=2, sort_keys=True), headers=headers)
     assert repeat.json().get("order_id") == first.json()["order_id"], repeat.text
 
@@ -90,7 +90,7 @@ def test_reusing_an_idempotency_key_for_another_order_is_rejected(shop: Platform
 
 def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: PlatformClient) -> None:
     with httpx.Client(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
-        headers = {"Idempotency-Key": fresh_key()}
+        headers = {**shop.user("ada"), "Idempotency-Key": fresh_key()}
         url, body = shop.url("order", "/v1/orders"), shop.body()
         responses = [client.post(url, json=body, headers=headers).status_code for _ in range(3)]
     # 201 means that the order had already finished.
@@ -98,7 +98,7 @@ def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: Platfor
 
 
 def test_an_order_without_an_idempotency_key_is_rejected(shop: PlatformClient) -> None:
-    response = shop.client.post(shop.url("order", "/v1/orders"), json=shop.body())
+    response = shop.client.post(shop.url("order", "/v1/orders"), json=shop.body(), headers=shop.user("ada"))
     assert_problem(response, 400, "idempotency-key-missing")
 
 
@@ -108,7 +108,7 @@ def test_an_order_without_an_idempotency_key_is_rejected(shop: PlatformClient) -
         ("GET", "/v1/nothing-here", None, 404, "no-such-path"),
         ("GET", "/v1/orders/ord_0", None, 404, "not-found"),
         ("DELETE", "/v1/orders", None, 405, "method-not-allowed"),
-        ("POST", "/v1/orders", {"customer_id": "ada"}, 422, "invalid-request"),
+        ("POST", "/v1/orders", {"card_token": "tok_ok"}, 422, "invalid-request"),
         ("GET", "/v1/orders?page_size=100000", None, 422, "invalid-request"),
         ("GET", "/v1/orders?page_token=%25%25", None, 422, "invalid-request"),
     ],
@@ -116,7 +116,7 @@ def test_an_order_without_an_idempotency_key_is_rejected(shop: PlatformClient) -
 def test_every_error_is_a_problem(
     shop: PlatformClient, method: str, path: str, body: object, status: int, code: str
 ) -> None:
-    headers = {"Idempotency-Key": fresh_key()}
+    headers = {**shop.user("ada"), "Idempotency-Key": fresh_key()}
     assert_problem(shop.client.request(method, shop.url("order", path), json=body, headers=headers), status, code)
 
 
@@ -145,8 +145,8 @@ def test_a_customers_orders_come_in_pages_newest_first(shop: PlatformClient) -> 
     listed: list[str] = []
     token = ""
     for _ in range(3):
-        path = f"/v1/orders?customer={customer}&page_size=2&page_token={token}"
-        page = shop.get("order", path, dockyard_after=position).json()
+        path = f"/v1/orders?page_size=2&page_token={token}"
+        page = shop.get("order", path, dockyard_after=position, **shop.user(customer)).json()
         listed += [order["order_id"] for order in page["orders"]]
         token = page["next_page_token"]
     assert listed == placed[::-1]
@@ -168,10 +168,11 @@ def test_the_timeline_shows_the_steps_of_each_service(shop: PlatformClient) -> N
 def test_cancelling_a_confirmed_order_refunds_it(shop: PlatformClient) -> None:
     customer = fresh_key("refunded")
     order = shop.place(customer=customer).json()
-    response = shop.post("order", f"/v1/orders/{order['order_id']}/cancel", {"reason": "too late"}, prefer="wait=20")
+    path = f"/v1/orders/{order['order_id']}/cancel"
+    response = shop.post("order", path, {"reason": "too late"}, prefer="wait=20", **shop.user(customer))
     cancelled = response.json()
     assert (response.status_code, cancelled["status"], cancelled["reason"]) == (200, "cancelled", "too late")
-    account = shop.get("payment", f"/v1/accounts/{customer}").json()
+    account = shop.get("payment", f"/v1/accounts/{customer}", **shop.user(customer)).json()
     assert account["charged"]["minor_units"] == 0
 
 

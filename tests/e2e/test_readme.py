@@ -21,6 +21,7 @@ PATTERN_ROW = re.compile(r"^\| (?P<pattern>[^|]+) \| \[[^|]+\.py\) \| `(?P<comma
 LINK = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)(?:#(?P<anchor>[^)]+))?\)")
 ADDRESS = re.compile(r"127\.0\.0\.1:(?P<port>[89]10\d)")
 ORDER_ID = re.compile(r"\bord_\w+")
+ASSIGNMENT = re.compile(r"(?P<name>[A-Z_]+)=\$\((?P<command>[^)]+)\)\s*(#.*)?")
 COMMAND_TIMEOUT_SECONDS = 900
 # Blocks that call these programs need Docker or a cluster, so tests/deploy runs them.
 DEPLOYMENT_PROGRAMS = ("docker", "kubectl")
@@ -47,6 +48,7 @@ PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
     "Idempotency": ["confirmed"],
     "Retry with backoff": ["confirmed", "retry"],
     "OpenTelemetry tracing": ["POST /v1/orders", "inventory", "payment", "shipping"],
+    "Authentication and authorisation": ["HTTP/1.1 401", "www-authenticate: Bearer", "unauthenticated"],
 }
 
 
@@ -73,7 +75,13 @@ class DocumentedCommandRunner:
         self.order_id = "ORDER_ID"
 
     def run(self, command: str) -> str:
-        """Run a documented shell command and return its output. It must exit with 0, or 1 if its comment says so."""
+        """Run a documented shell command and return its output. It must exit with 0, or 1 if its comment says so.
+
+        Each command has its own process, so `NAME=$(command)` stores the output in the environment of later commands.
+        """
+        if assignment := ASSIGNMENT.fullmatch(command):
+            self._environ[assignment["name"]] = self.run(assignment["command"]).rstrip("\n")
+            return ""
         result = subprocess.run(
             ["bash", "-c", self._adapt(command)],
             cwd=ROOT,

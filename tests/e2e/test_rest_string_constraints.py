@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from dockyard_cli.local.platform import LocalPlatform
-from tests.e2e.platform_client import PlatformClient
+from tests.e2e.platform_client import PlatformClient, full_access_headers
 
 SERVICES = ("order", "payment", "inventory", "shipping")
 # These have their own parsers: positions, timestamps or versions, and the headers of RFC 7240 and RFC 9110.
@@ -69,6 +69,7 @@ def test_hostile_strings_in_a_url_give_a_client_error(
     service: str, shop: PlatformClient, urls: Mapping[str, str]
 ) -> None:
     document = shop.client.get(f"{urls[service]}/openapi.json").json()
+    headers = {**full_access_headers(shop.platform, service), "Idempotency-Key": "k"}
     for method, path, operation in operations(document):
         for parameter in operation.get("parameters", ()):
             if parameter["in"] == "header" or parameter["schema"].get("type") != "string":
@@ -79,8 +80,7 @@ def test_hostile_strings_in_a_url_give_a_client_error(
                     if parameter["in"] == "path"
                     else f"{path}?{parameter['name']}={text}"
                 )
-                response = shop.client.request(
-                    method, urls[service] + target, headers={"Idempotency-Key": "k"}, json={}
-                )
+                response = shop.client.request(method, urls[service] + target, headers=headers, json={})
                 assert 400 <= response.status_code < 500, f"{method} {target}: {response.text}"
+                assert response.status_code not in {401, 403}, "the request did not reach validation"
                 assert response.headers["content-type"] == "application/problem+json"

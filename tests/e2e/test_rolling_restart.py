@@ -34,11 +34,11 @@ async def test_a_waiting_request_gets_a_response_during_shutdown(restart_platfor
     try:
         async with asyncio.TaskGroup() as group:
             waiting = group.create_task(asyncio.to_thread(shop.place, customer="grace", wait=60))
-            orders = shop.url("order", "/v1/orders?customer=grace")
+            orders = shop.url("order", "/v1/orders")
             async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
 
                 async def is_accepted() -> bool:
-                    return bool((await client.get(orders)).json()["orders"])
+                    return bool((await client.get(orders, headers=shop.user("grace"))).json()["orders"])
 
                 await until(is_accepted)
             await asyncio.to_thread(restart_platform.rolling_restart, "order")
@@ -56,7 +56,7 @@ async def every_client_was_served(stats: BackgroundTrafficStats, before: Counter
 
 @pytest.mark.sweep
 async def test_a_rolling_restart_of_every_service_loses_no_request(restart_platform: LocalPlatform) -> None:
-    async with background_traffic(restart_platform.addresses) as stats:
+    async with background_traffic(restart_platform) as stats:
         for name in SERVICE_NAMES:
             await asyncio.to_thread(restart_platform.rolling_restart, name)
             await until(partial(every_client_was_served, stats, stats.succeeded.copy()))

@@ -18,6 +18,7 @@ from shop.load.order_generator import CoordinationMode
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
+from tests.e2e.platform_client import full_access_headers
 from tests.integration.local.test_platform_cli import run_cli, run_json
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -44,9 +45,11 @@ def place(platform: LocalPlatform, arguments: str) -> dict[str, Any]:
     return order
 
 
-@pytest.fixture(scope="module")
-def client() -> Iterator[httpx.Client]:
-    with httpx.Client(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
+@pytest.fixture
+def client(seeded: LocalPlatform, service: str) -> Iterator[httpx.Client]:
+    """Yield a client with the credentials that a user enters under Swagger UI's Authorize button."""
+    headers = full_access_headers(seeded, service)
+    with httpx.Client(headers=headers, timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
         yield client
 
 

@@ -1,4 +1,4 @@
-"""A test that card tokens and street addresses are written only where they are allowed.
+"""A test that card tokens and street addresses are written only where they are allowed, and credentials nowhere.
 
 Orders carry unique marker strings. Triggers check every row of every table as it is written, so short-lived rows and
 tables added later are covered too. Redis is watched with MONITOR. Logs and spans are searched after the services stop.
@@ -18,9 +18,9 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
 from shop.cli.options import with_naive_allowed
-from shop.service_names import SERVICE_NAMES
+from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.conftest import PlatformFactory
-from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
+from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -29,6 +29,7 @@ CARD, STREET, PUBLISHED_STREET = (f"{prefix}{secrets.token_hex(8)}" for prefix i
 MARKERS = (CARD, STREET, PUBLISHED_STREET)
 NAIVE_ATTEMPTS = 5
 ENCRYPTED_TOKEN = re.compile(r"\d~[0-9a-f]{8}~")
+ACCESS_TOKEN = re.compile(r"eyJ[\w-]+\.eyJ[\w-]+\.")
 
 # The locations that may hold a plaintext card token, and why.
 ALLOWED_CARD_LOCATIONS = {
@@ -168,6 +169,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
         shop.open()
         order_ids = [order_id for coordination in COORDINATIONS for order_id in place_orders(shop, coordination)]
         assert shop.place(card=f"{CARD}!").status_code == 422
+        assert shop.place(authorization=shop.user("ada")["authorization"][:-4]).status_code == 401
         amount = {"minor_units": 100, "currency": "EUR"}
         body = {"account_id": "ada", "amount": amount, "card_token": f"tok_ok:{CARD}"}
         assert shop.post("payment", "/v1/payments", body).status_code == 201
@@ -199,3 +201,9 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     texts = {log.name: log.read_text(errors="replace") for log in logs} | {"spans": str([*spans.requests.search(b"")])}
     assert all(f"{name}.log" in texts and f'string_value: "{name}"' in texts["spans"] for name in SERVICE_NAMES)
     assert [name for name, text in texts.items() if any(marker in text for marker in MARKERS)] == []
+    credentials = [
+        *psp_headers(platform).values(),
+        *(value.removeprefix("Bearer ") for name in PARTICIPANTS for _, value in platform.peer_metadata("order", name)),
+    ]
+    assert [name for name, text in texts.items() if any(secret in text for secret in credentials)] == []
+    assert [name for name, text in texts.items() if ACCESS_TOKEN.search(text)] == []

@@ -14,6 +14,7 @@ from dockyard_cli.local.ports import free_port
 from shop.service_names import PARTICIPANTS
 from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
+from tests.tokens import ISSUER, PEER_SECRET
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 UNREACHABLE_DATABASE_URL = "postgresql://unknown:secret-word@127.0.0.1:1/missing"
@@ -21,6 +22,7 @@ UNREACHABLE_DATABASE_URL = "postgresql://unknown:secret-word@127.0.0.1:1/missing
 SERVICES: dict[str, dict[str, str]] = {
     "order": {
         "PEERS": json.dumps(dict.fromkeys(PARTICIPANTS, "127.0.0.1:1")),
+        "PEER_SECRETS": json.dumps({name: PEER_SECRET + name for name in PARTICIPANTS}),
         "CARD_PUBLIC_KEY": generate_key_pair()[1],
     },
     "inventory": {},
@@ -38,8 +40,9 @@ def test_running_the_main_module_directly_prints_the_right_command(service: str)
 
 def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
     prefix = f"DOCKYARD_{service.upper()}_"
-    ports = {name: str(free_port()) for name in ("HTTP_PORT", "GRPC_PORT", "ADMIN_HTTP_PORT", "ADMIN_GRPC_PORT")}
-    variables = {**ports, **SERVICES[service], **settings}
+    listeners = ("HTTP", "GRPC", "INTERNAL_GRPC", "ADMIN_HTTP", "ADMIN_GRPC")
+    ports = {f"{listener}_PORT": str(free_port()) for listener in listeners}
+    variables = {**ports, "AUTH_DEVELOPMENT_KEY": ISSUER.public_key, **SERVICES[service], **settings}
     environ = {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")}
     environ |= {prefix + name: value for name, value in variables.items()}
     return forked_module_runner.run("dockyard", service, environ=environ, timeout_seconds=WAIT_TIMEOUT_SECONDS)

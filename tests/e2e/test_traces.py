@@ -18,6 +18,7 @@ from shop import span_attributes
 from shop.cli.options import with_naive_allowed
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
+from shop.scopes import CARRIERS
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
@@ -184,14 +185,13 @@ def test_an_order_over_grpc_has_the_method_as_its_root(
     trace_id = secrets.token_hex(16)
     request = order_pb2.PlaceOrderRequest(
         idempotency_key=trace_id,
-        customer_id="ada",
         lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
         card_token="tok_ok",
         ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
         wait_seconds=20,
     )
     with grpc.insecure_channel(platform.services["order"].grpc_address) as channel:
-        caller = (("traceparent", f"00-{trace_id}-{CALLER_SPAN_ID}-01"),)
+        caller = (("traceparent", f"00-{trace_id}-{CALLER_SPAN_ID}-01"), *shop.user("ada").items())
         response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(request, metadata=caller, timeout=30)
     method = "order: shop.order.v1.OrderService/PlaceOrder"
     root = wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
@@ -235,16 +235,21 @@ def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
     eventually(is_one_trace)
 
 
-def test_application_spans_join_the_order_and_only_requests_start_traces(start_platform: PlatformFactory) -> None:
-    instrumented = {"shipping": {"PYTHONPATH": str(Path(__file__).parent / "instrumented")}}
+def test_application_spans_join_the_order_and_only_requests_start_traces(
+    start_platform: PlatformFactory, tmp_path: Path
+) -> None:
+    token_file = tmp_path / "token"
+    hook = {"PYTHONPATH": str(Path(__file__).parent / "instrumented"), "TOKEN_FILE": str(token_file)}
     in_handler = "shipping: book-shipment > shipping: check the address > shipping: GET > shipping: GET /v1/carriers"
     with collecting() as collector:
-        options = with_naive_allowed(PlatformOptions(otlp_endpoint=collector.endpoint, environ=instrumented))
-        with start_platform(options, spawn=True) as platform, open_shop(platform) as shop:
-            trace_id, _ = place(shop, "orchestrated")
-            wait_for_trace(collector, trace_id, [f"order: saga checkout > order: book-shipment > {in_handler}"])
-            trace_id, _ = place(shop, "naive")
-            wait_for_trace(collector, trace_id, [in_handler])
+        options = with_naive_allowed(PlatformOptions(otlp_endpoint=collector.endpoint, environ={"shipping": hook}))
+        with start_platform(options, spawn=True) as platform:
+            token_file.write_text(platform.token("shipping", CARRIERS))
+            with open_shop(platform) as shop:
+                trace_id, _ = place(shop, "orchestrated")
+                wait_for_trace(collector, trace_id, [f"order: saga checkout > order: book-shipment > {in_handler}"])
+                trace_id, _ = place(shop, "naive")
+                wait_for_trace(collector, trace_id, [in_handler])
         spans = [span for request in collector.requests.search(b"") for span in decode_spans(request)]
     roots = {span.name for span in spans if not span.parent_id}
     assert roots == {"POST /v1/products", "POST /v1/carriers", "POST /v1/orders"}

@@ -22,7 +22,7 @@ RunCommand = Callable[..., str]
 
 @pytest.fixture
 def run(platform: LocalPlatform, shop: PlatformClient) -> RunCommand:
-    """Return a function that runs a command with the platform's addresses set, and returns its stdout."""
+    """Return a function that runs a command with the platform's addresses and a token set, and returns its stdout."""
     environ = {
         **os.environ,
         # buf is installed in the virtual environment.
@@ -30,6 +30,7 @@ def run(platform: LocalPlatform, shop: PlatformClient) -> RunCommand:
         "DOCKYARD": str(HERE.parents[2]),
         "ORDERS": shop.url("order", ""),
         "ORDERS_GRPC": platform.services["order"].grpc_address,
+        "TOKEN": platform.token("example-client"),
     }
 
     def run(directory: Path, *command: str) -> str:

@@ -1,20 +1,26 @@
 // Places, reads, lists and cancels an order over gRPC, with a client generated from Dockyard's protobuf files.
 //
 //   export DOCKYARD=/path/to/dockyard ORDERS=http://127.0.0.1:8101 ORDERS_GRPC=127.0.0.1:9101
+//   export TOKEN=$(dockyard token ada)
 //   npm install && npm run generate && npm run build
 //   node built/grpc.js
 
 import { randomUUID } from "node:crypto";
-import { Code, ConnectError, createClient } from "@connectrpc/connect";
+import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { OrderService, OrderStatus } from "./dockyard/order/v1/order_pb.js";
+import { OrderService, OrderStatus } from "./shop/order/v1/order_pb.js";
 
-const client = createClient(OrderService, createGrpcTransport({ baseUrl: `http://${process.env.ORDERS_GRPC}` }));
+// The token identifies the customer.
+const authorise: Interceptor = (next) => (request) => {
+  request.header.set("authorization", `Bearer ${process.env.TOKEN}`);
+  return next(request);
+};
+const transport = createGrpcTransport({ baseUrl: `http://${process.env.ORDERS_GRPC}`, interceptors: [authorise] });
+const client = createClient(OrderService, transport);
 
 // The server responds when the order has finished, or after 20 seconds.
 const { order, position } = await client.placeOrder({
   idempotencyKey: randomUUID(),
-  customerId: "typescript-grpc",
   lines: [{ sku: "lamp", quantity: 2 }],
   cardToken: "tok_ok",
   shipTo: { name: "Ada", street: "Quay 1", city: "Hamburg", postcode: "20457", zone: "DE" },
@@ -27,7 +33,7 @@ console.log("placed", OrderStatus[order.status], Number(order.total?.minorUnits)
 const read = await client.getOrder({ orderId: order.orderId, after: position });
 console.log("read", OrderStatus[read.order?.status ?? 0]);
 
-const listed = await client.listOrders({ customerId: order.customerId, after: position });
+const listed = await client.listOrders({ after: position });
 console.log("listed", listed.orders[0]?.orderId === order.orderId);
 
 const cancelled = await client.cancelOrder({ idempotencyKey: randomUUID(), orderId: order.orderId, waitSeconds: 20 });

@@ -1,6 +1,6 @@
 // Places, reads, lists and cancels an order over gRPC, with a client generated from Dockyard's protobuf files.
 //
-//	export DOCKYARD=/path/to/dockyard ORDERS_GRPC=127.0.0.1:9101
+//	export DOCKYARD=/path/to/dockyard ORDERS_GRPC=127.0.0.1:9101 TOKEN=$(dockyard token ada)
 //	go generate ./grpc  # needs buf
 //	go run ./grpc
 package main
@@ -15,16 +15,18 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	kernel "dockyard.example/clients/grpc/dockyard/kernel/v1"
-	orders "dockyard.example/clients/grpc/dockyard/order/v1"
+	kernel "dockyard.example/clients/grpc/shop/kernel/v1"
+	orders "dockyard.example/clients/grpc/shop/order/v1"
 )
 
-//go:generate buf generate $DOCKYARD --path $DOCKYARD/proto/dockyard/order/v1/order.proto --include-imports --template ../buf.gen.yaml
+//go:generate buf generate $DOCKYARD --path $DOCKYARD/proto/shop/order/v1/order.proto --include-imports --template ../buf.gen.yaml
 
 func main() {
-	ctx := context.Background()
+	// The token identifies the customer.
+	ctx := metadata.AppendToOutgoingContext(context.Background(), "authorization", "Bearer "+os.Getenv("TOKEN"))
 	connection, err := grpc.NewClient(os.Getenv("ORDERS_GRPC"), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	check(err)
 	defer connection.Close()
@@ -33,7 +35,6 @@ func main() {
 	// The server responds when the order has finished, or after 20 seconds.
 	placed, err := client.PlaceOrder(ctx, &orders.PlaceOrderRequest{
 		IdempotencyKey: rand.Text(),
-		CustomerId:     "go-grpc",
 		Lines:          []*kernel.Line{{Sku: "lamp", Quantity: 2}},
 		CardToken:      "tok_ok",
 		ShipTo:         &kernel.Address{Name: "Ada", Street: "Quay 1", City: "Hamburg", Postcode: "20457", Zone: "DE"},
@@ -48,7 +49,7 @@ func main() {
 	check(err)
 	fmt.Println("read", read.Order.Status)
 
-	listed, err := client.ListOrders(ctx, &orders.ListOrdersRequest{CustomerId: order.CustomerId, After: placed.Position})
+	listed, err := client.ListOrders(ctx, &orders.ListOrdersRequest{After: placed.Position})
 	check(err)
 	fmt.Println("listed", listed.Orders[0].OrderId == order.OrderId)
 

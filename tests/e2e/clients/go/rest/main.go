@@ -1,6 +1,6 @@
 // Places, reads, lists and cancels an order over REST, with a client generated from the service's OpenAPI document.
 //
-//	export ORDERS=http://127.0.0.1:8101
+//	export ORDERS=http://127.0.0.1:8101 TOKEN=$(dockyard token ada)
 //	go generate ./rest
 //	go run ./rest
 package main
@@ -10,6 +10,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log"
+	"net/http"
 	"os"
 
 	"dockyard.example/clients/rest/orders"
@@ -20,7 +21,7 @@ import (
 
 func main() {
 	ctx := context.Background()
-	client, err := orders.NewClientWithResponses(os.Getenv("ORDERS"))
+	client, err := orders.NewClientWithResponses(os.Getenv("ORDERS"), orders.WithRequestEditorFn(authorise))
 	check(err)
 
 	// The server responds when the order has finished, or after 20 seconds.
@@ -28,10 +29,9 @@ func main() {
 	placed, err := client.PlaceOrderWithResponse(ctx,
 		&orders.PlaceOrderParams{IdempotencyKey: rand.Text(), Prefer: &wait},
 		orders.OrderIn{
-			CustomerId: "go-rest",
-			Lines:      []orders.OrderLineIn{{Sku: "lamp", Quantity: 2}},
-			CardToken:  "tok_ok",
-			ShipTo:     orders.AddressIn{Name: "Ada", Street: "Quay 1", City: "Hamburg", Postcode: "20457", Zone: "DE"},
+			Lines:     []orders.OrderLineIn{{Sku: "lamp", Quantity: 2}},
+			CardToken: "tok_ok",
+			ShipTo:    orders.AddressIn{Name: "Ada", Street: "Quay 1", City: "Hamburg", Postcode: "20457", Zone: "DE"},
 		})
 	check(err)
 	order := expect(placed.JSON201, placed)
@@ -43,8 +43,7 @@ func main() {
 	check(err)
 	fmt.Println("read", expect(read.JSON200, read).Status)
 
-	listed, err := client.ListOrdersWithResponse(ctx,
-		&orders.ListOrdersParams{Customer: &order.CustomerId, DockyardAfter: after})
+	listed, err := client.ListOrdersWithResponse(ctx, &orders.ListOrdersParams{DockyardAfter: after})
 	check(err)
 	fmt.Println("listed", expect(listed.JSON200, listed).Orders[0].OrderId == order.OrderId)
 
@@ -56,6 +55,12 @@ func main() {
 	missing, err := client.GetOrderWithResponse(ctx, "ord_unknown", nil)
 	check(err)
 	fmt.Println("error", expect(missing.ApplicationproblemJSON404, missing).Code)
+}
+
+// authorise adds the access token, which identifies the customer, to a request.
+func authorise(_ context.Context, request *http.Request) error {
+	request.Header.Set("Authorization", "Bearer "+os.Getenv("TOKEN"))
+	return nil
 }
 
 // expect returns the body for the expected status code, and exits if the response has another status code.
