@@ -144,18 +144,13 @@ def _call_status(
 
 @pytest.mark.parametrize("service", CONTRACTS)
 def test_every_reflected_method_is_fuzzed(service: str, fuzz_platform: LocalPlatform) -> None:
-    fuzzed_methods = {
-        (method, port_for(fuzz_platform, service, method)) for owner, method in methods() if owner == service
-    }
-    reflected: set[tuple[str, int]] = set()
-    for port in {port for _, port in fuzzed_methods}:
+    process = fuzz_platform.services[service]
+    reflected: set[str] = set()
+    for port in (process.grpc_port, process.internal_grpc_port, process.admin_grpc_port):
         with grpc.insecure_channel(f"{HOST}:{port}") as channel:
-            reflected |= {
-                (name, port)
-                for name in ReflectionClient(channel, service).list_methods()
-                if not name.startswith("grpc.")
-            }
-    assert reflected == fuzzed_methods
+            reflected |= set(ReflectionClient(channel, service).list_methods())
+    fuzzed = {method for owner, method in methods() if owner == service}
+    assert {name for name in reflected if not name.startswith("grpc.")} == fuzzed
 
 
 # Must run last. A batch reports a result per command, so an internal error may show only in the log.
