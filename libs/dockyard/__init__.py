@@ -3,9 +3,10 @@
 A `Service` is a FastAPI application with a database. Its handlers get a `Transaction`, and the framework makes them
 idempotent. This file, `hotels/main.py`, is a complete service that books a room once, however often a client retries::
 
+    from fastapi import Security
     from pydantic import BaseModel
 
-    from dockyard import IdempotencyKey, RejectedError, Service, Transaction
+    from dockyard import IdempotencyKey, RejectedError, Service, Transaction, authenticate
 
     service = Service("hotels")
 
@@ -21,11 +22,12 @@ idempotent. This file, `hotels/main.py`, is a complete service that books a room
             raise RejectedError("a stay has at most 30 nights", code="stay-too-long")
         return Booking(id=tx.new_id("booking"))  # Write your own tables through `tx.session`.
 
-    @service.app.post("/bookings")
+    @service.app.post("/bookings", dependencies=[Security(authenticate)])
     async def create_booking(stay: Stay, key: IdempotencyKey) -> Booking:
         return await book(stay, key=key)
 
-Put the line `[services.hotels]` in `dockyard.toml`. `dockyard up` then starts the service, PostgreSQL and Redis.
+Put the line `[services.hotels]` in `dockyard.toml`. `dockyard up` then starts the service, PostgreSQL and Redis, and
+`dockyard token NAME` prints a bearer token for requests.
 
 The docstring of each subpackage is the guide to its subject:
 
@@ -34,6 +36,7 @@ The docstring of each subpackage is the guide to its subject:
 * `dockyard.messaging`: a `Topic` carries events, with a transactional outbox, an inbox and dead letters.
 * `dockyard.choreography`: sagas that are driven by events and have no orchestrator.
 * `dockyard.eventsourcing`: an `Aggregate` is stored as its events, and projections build read models (CQRS).
+* `dockyard.auth`: every route and gRPC method declares who may call it.
 * `dockyard.errors`: each `DockyardError` tells the caller whether it may retry.
 * `dockyard.http`, `dockyard.grpc`, `dockyard.validation`: REST and gRPC APIs.
 * `dockyard.resilience`: rate limits, load shedding, retries and circuit breakers.

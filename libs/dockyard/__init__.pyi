@@ -1,3 +1,6 @@
+from .auth.identity import Caller as Caller
+from .auth.routes import anonymous as anonymous
+from .auth.routes import authenticate as authenticate
 from .core.context import ServiceContext as ServiceContext
 from .core.execution_mode import ExecutionMode as ExecutionMode
 from .errors import ConflictError as ConflictError

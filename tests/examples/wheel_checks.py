@@ -72,6 +72,10 @@ def test_the_readme_commands_work(shell: UserShell) -> None:
 
     for commands, expected in BLOCK.findall(readme):
         for command in commands.splitlines():
+            if assignment := re.fullmatch(r"([A-Z]+)=(.*)", command):
+                shell.environ[assignment[1]] = run(f"printf %s {assignment[2]}")
+                outputs[command] = ""
+                continue
             # Spans arrive in the background, so a trace is incomplete at first.
             is_checked = command in UNDOCUMENTED_OUTPUT
             outputs[command] = eventually(partial(check_output, command)) if is_checked else run(command)

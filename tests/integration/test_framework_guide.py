@@ -1,7 +1,11 @@
-"""Tests of docs/framework.md: its first example runs, and its other examples and its list of names match the code."""
+"""Tests of docs/framework.md: its first example and commands run, and its other examples and names match the code."""
 
+import os
 import re
 import runpy
+import subprocess
+import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -9,7 +13,8 @@ import pytest
 import dockyard
 from dockyard.db.schema import create_revision, migrate
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory
+from tests.conftest import DatabaseFactory, private_port_offset
+from tests.postgres_servers import server_directory
 from tests.running_service import run_service
 
 GUIDE = (ROOT / "docs/framework.md").read_text()
@@ -18,12 +23,16 @@ EXAMPLE = re.compile(r"^```(?:python|toml)\n(?:# )?(?P<path>[^\n]*)\n(?P<code>.*
 FIRST_EXAMPLE, *EXCERPTS = EXAMPLE.findall(GUIDE + (ROOT / "README.md").read_text())
 
 
-async def test_the_first_example_completes_or_compensates(make_database: DatabaseFactory, tmp_path: Path) -> None:
+def write_first_example(directory: Path) -> Path:
     path, code = FIRST_EXAMPLE
-    main = tmp_path / path
-    main.parent.mkdir()
+    main: Path = directory / path
+    main.parent.mkdir(parents=True)
     main.write_text(code)
-    service = runpy.run_path(str(main))["service"]
+    return main
+
+
+async def test_the_first_example_completes_or_compensates(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    service = runpy.run_path(str(write_first_example(tmp_path)))["service"]
     url = await make_database("guide")
     await create_revision(url, service.metadata, service.migrations, "add rooms")
     await migrate(url, service.migrations)
@@ -34,6 +43,27 @@ async def test_the_first_example_completes_or_compensates(make_database: Databas
         assert len(reserved) == 1
         assert (await trips.http.post("/trips", json={"budget": 50})).json() == "compensated"
         assert await trips.rows("SELECT trip_id FROM rooms") == reserved
+
+
+def test_the_commands_run_the_first_example() -> None:
+    """The commands run in this environment. `make test-example` covers the first two, which install the wheel."""
+    (block,) = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
+    create_venv, install, commands = block.split("\n", 2)
+    assert "-m venv" in create_venv and f"dockyard-{version('dockyard')}-py3" in install
+    offset = private_port_offset()
+    commands = commands.replace("dockyard up", f"dockyard up --port-offset {offset}")
+    script = "trap 'dockyard down' EXIT\n" + commands.replace(":8201", f":{8201 + offset}")
+    with server_directory() as directory:
+        write_first_example(directory / "project")
+        environ = {name: value for name, value in os.environ.items() if name != "DOCKYARD_SYSTEM"} | {
+            "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+            "DOCKYARD_HOME": str(directory / "home"),
+            "no_proxy": "127.0.0.1",
+        }
+        result = subprocess.run(
+            ["bash", "-ec", script], cwd=directory / "project", env=environ, capture_output=True, text=True, check=False
+        )
+    assert result.returncode == 0 and '"compensated"' in result.stdout, result.stdout + result.stderr
 
 
 @pytest.mark.parametrize(("path", "code"), EXCERPTS, ids=[path for path, _ in EXCERPTS])

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import httpx
 
+from dockyard.auth import DevelopmentIssuer
 from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
 from tests.waiting import until
@@ -52,6 +53,7 @@ class EngineLauncher:
             "DATABASE_URL": self._database_urls["dockyard"],
             "HTTP_PORT": port,
             "ADMIN_HTTP_PORT": free_port(),
+            "AUTH_DEVELOPMENT_KEY": DevelopmentIssuer().public_key,  # For the admin API.
             "HTTP_PARSER": "httptools",
             "LOG_LEVEL": "ERROR",
         }

@@ -2,11 +2,12 @@
 
 from pathlib import Path
 
+from fastapi import Security
 from pydantic import BaseModel, Field
 from sqlalchemy import update
 
 from contracts import RESERVE_SEATS, TRIPS, Reservation, SeatRequest, TripBooked
-from dockyard import RejectedError, Service, Transaction
+from dockyard import RejectedError, Service, Transaction, authenticate
 from flights.models import Base, Booking, Flight
 
 
@@ -18,7 +19,7 @@ class FlightIn(BaseModel):
 service = Service("flights", metadata=Base.metadata, migrations=Path(__file__).parent / "migrations")
 
 
-@service.app.put("/flights/{flight_id}")
+@service.app.put("/flights/{flight_id}", dependencies=[Security(authenticate, scopes=["staff:flights"])])
 async def put_flight(flight_id: str, body: FlightIn) -> FlightIn:
     """Create a flight, or change its price and its number of seats."""
     async with service.transaction() as tx:

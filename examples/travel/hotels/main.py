@@ -2,10 +2,11 @@
 
 from pathlib import Path
 
+from fastapi import Security
 from pydantic import BaseModel, Field
 
 from contracts import RESERVE_ROOMS, Reservation, RoomRequest
-from dockyard import RejectedError, Service, Transaction
+from dockyard import RejectedError, Service, Transaction, authenticate
 from hotels.models import Base, Booking, Hotel
 
 
@@ -17,7 +18,7 @@ class HotelIn(BaseModel):
 service = Service("hotels", metadata=Base.metadata, migrations=Path(__file__).parent / "migrations")
 
 
-@service.app.put("/hotels/{hotel_id}")
+@service.app.put("/hotels/{hotel_id}", dependencies=[Security(authenticate, scopes=["staff:hotels"])])
 async def put_hotel(hotel_id: str, body: HotelIn) -> HotelIn:
     """Create a hotel, or change its price and its number of rooms."""
     async with service.transaction() as tx:

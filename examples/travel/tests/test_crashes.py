@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import httpx
 import pytest
 
 from dockyard.testing import RunningSystem, crash_points
@@ -18,11 +19,16 @@ CASES = [
 
 @pytest.mark.parametrize(("protocol", "outcome", "service", "point"), CASES)
 def test_crash_does_not_change_the_outcome(
-    system: RunningSystem, trip_request: dict[str, Any], protocol: str, outcome: str, service: str, point: str
+    system: RunningSystem,
+    trips: httpx.Client,
+    trip_request: dict[str, Any],
+    protocol: str,
+    outcome: str,
+    service: str,
+    point: str,
 ) -> None:
     # Without a budget, the pivot rejects the trip after both reservations have been made.
     body = trip_request | {"protocol": protocol, "budget": 600 if outcome == "booked" else 0}
     with system.crash_at(service, point):
-        system.http("trips").post("/trips", json=body).raise_for_status()
-    trips = system.http("trips").get("/trips", params={"traveller": body["traveller"]}).json()
-    assert [trip["status"] for trip in trips] == [outcome]
+        trips.post("/trips", json=body).raise_for_status()
+    assert [trip["status"] for trip in trips.get("/trips").json()] == [outcome]

@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import httpx
 import pytest
 
 from dockyard.testing import RunningSystem
@@ -22,30 +23,61 @@ in_both_protocols = pytest.mark.parametrize("protocol", ["saga", "tcc"])
     ],
 )
 def test_trip_is_booked_or_rejected(
-    system: RunningSystem, trip_request: dict[str, Any], protocol: str, change: dict[str, Any], outcome: tuple[Any, ...]
+    system: RunningSystem,
+    trips: httpx.Client,
+    trip_request: dict[str, Any],
+    protocol: str,
+    change: dict[str, Any],
+    outcome: tuple[Any, ...],
 ) -> None:
-    trips = system.http("trips")
     trip = trips.post("/trips", json=trip_request | change | {"protocol": protocol}, headers=WAIT).json()
     assert (trip["status"], trip["price"], trip["reason"]) == outcome
-    assert trips.get("/trips", params={"traveller": trip_request["traveller"]}).json() == [trip]
+    assert trips.get("/trips").json() == [trip]
     system.audit()
 
 
 @in_both_protocols
-def test_concurrent_trips_do_not_overbook(system: RunningSystem, trip_request: dict[str, Any], protocol: str) -> None:
-    system.http("flights").put(f"/flights/{trip_request['flight_id']}", json={"price": 200, "seats": 100})
-    trips, body = system.http("trips"), trip_request | {"protocol": protocol}
+def test_concurrent_trips_do_not_overbook(
+    system: RunningSystem, trips: httpx.Client, trip_request: dict[str, Any], protocol: str
+) -> None:
+    staff = system.http("flights", scopes=["staff:flights"])
+    staff.put(f"/flights/{trip_request['flight_id']}", json={"price": 200, "seats": 100}).raise_for_status()
+    body = trip_request | {"protocol": protocol}
     with ThreadPoolExecutor(8) as threads:
         statuses = threads.map(lambda _: trips.post("/trips", json=body, headers=WAIT).json()["status"], range(8))
     assert sorted(statuses) == 2 * ["booked"] + 6 * ["rejected"]
     system.audit()
 
 
-def test_retried_request_creates_one_trip(system: RunningSystem, trip_request: dict[str, Any]) -> None:
-    trips, headers = system.http("trips"), {"Idempotency-Key": system.new_id("key")}
+def test_retried_request_creates_one_trip(trips: httpx.Client, trip_request: dict[str, Any]) -> None:
+    headers = {"Idempotency-Key": "first"}
     first, second = (trips.post("/trips", json=trip_request, headers=headers).json() for _ in range(2))
     assert first == second
-    assert len(trips.get("/trips", params={"traveller": trip_request["traveller"]}).json()) == 1
+    assert len(trips.get("/trips").json()) == 1
+
+
+def test_traveller_sees_only_their_own_trips(
+    system: RunningSystem, trips: httpx.Client, trip_request: dict[str, Any]
+) -> None:
+    trip_id = trips.post("/trips", json=trip_request).json()["id"]
+    other = system.http("trips", user=system.new_id("traveller"))
+    assert trips.get(f"/trips/{trip_id}").status_code == 200
+    assert other.get("/trips").json() == []
+    foreign, missing = other.get(f"/trips/{trip_id}"), other.get("/trips/unknown")
+    assert foreign.status_code == missing.status_code == 404
+    assert foreign.json()["detail"].replace(trip_id, "unknown") == missing.json()["detail"]
+
+
+@pytest.mark.parametrize(("method", "path"), [("POST", "/trips"), ("GET", "/trips"), ("GET", "/trips/any")])
+def test_trips_need_a_token(system: RunningSystem, method: str, path: str) -> None:
+    assert system.http("trips", user=None).request(method, path).status_code == 401
+
+
+@pytest.mark.parametrize(("service", "other_scope"), [("hotels", "staff:flights"), ("flights", "staff:hotels")])
+def test_only_its_staff_change_a_hotel_or_flight(system: RunningSystem, service: str, other_scope: str) -> None:
+    assert system.http(service, user=None).put(f"/{service}/any").status_code == 401
+    assert system.http(service).put(f"/{service}/any").status_code == 403
+    assert system.http(service, scopes=[other_scope]).put(f"/{service}/any").status_code == 403
 
 
 def test_booking_survives_an_outage_and_a_crash(system: RunningSystem, trip_request: dict[str, Any]) -> None:

@@ -22,6 +22,7 @@ class Rejected:
 
 
 class Trip(Aggregate, events=[Requested, Booked, Rejected]):
+    traveller: str = ""
     status: str = "requested"
     budget: int = 0
     price: int | None = None
@@ -35,7 +36,7 @@ class Trip(Aggregate, events=[Requested, Booked, Rejected]):
     def apply(self, event: Requested | Booked | Rejected) -> None:
         match event:
             case Requested():
-                self.budget = event.budget
+                self.traveller, self.budget = event.traveller, event.budget
             case Booked():
                 self.status, self.price = "booked", event.price
             case Rejected():

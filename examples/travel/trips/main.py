@@ -1,19 +1,29 @@
 """The trips service: the REST API, the coordinator of the booking saga, and the read model."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
-from fastapi import Depends, Header
+from fastapi import Depends, Header, Security
+from pydantic import BaseModel
 from sqlalchemy import select
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from contracts import TRIPS
-from dockyard import RecordedEvent, Service, Transaction
+from dockyard import Caller, NotFoundError, RecordedEvent, Service, Transaction, authenticate
 from dockyard.http import IdempotencyKey, ResponseBody, parse_prefer_wait
 from dockyard.resilience import rate_limit
 from trips.domain import Booked, Rejected, Requested, Trip
 from trips.models import Base, TripRow
 from trips.saga import Name, TripRequest, booking, tcc_booking
+
+# Any user with a valid token is a traveller. The token's subject is the traveller's id.
+Traveller = Annotated[Caller, Security(authenticate)]
+
+
+class NewTrip(BaseModel):
+    traveller: str
+    request: TripRequest
 
 
 class TripOut(ResponseBody):
@@ -31,11 +41,11 @@ trips = service.repository(Trip)
 
 # The trip, its saga and the idempotency key commit together.
 @service.command()
-async def request_trip(tx: Transaction, request: TripRequest) -> TripOut:
+async def request_trip(tx: Transaction, new: NewTrip) -> TripOut:
     trip = Trip(tx.new_id("trip"))
-    trip.record(Requested(request.traveller, request.budget))
+    trip.record(Requested(new.traveller, new.request.budget))
     tx.add(trip)
-    sagas.start(tx, tcc_booking if request.protocol == "tcc" else booking, trip.id, request)
+    sagas.start(tx, tcc_booking if new.request.protocol == "tcc" else booking, trip.id, new.request)
     return TripOut.model_validate(trip)
 
 
@@ -51,25 +61,32 @@ async def trip_list(session: AsyncSession, event: RecordedEvent) -> None:
 
 
 @service.app.post("/trips", status_code=201, dependencies=[Depends(rate_limit("100/10s"))])
-async def create_trip(body: TripRequest, key: IdempotencyKey, prefer: Annotated[str, Header()] = "") -> TripOut:
+async def create_trip(
+    body: TripRequest, caller: Traveller, key: IdempotencyKey, prefer: Annotated[str, Header()] = ""
+) -> TripOut:
     """Request a trip. With `Prefer: wait=10`, wait up to 10 seconds until it is booked or rejected."""
-    trip = await request_trip(body, key=key)
+    trip = await request_trip(NewTrip(traveller=caller.subject, request=body), key=key)
     if wait_seconds := parse_prefer_wait(prefer):
         await sagas.wait(trip.id, wait_seconds)
-        return await get_trip(trip.id)
+        return await get_trip(trip.id, caller)
     return trip
 
 
 @service.app.get("/trips/{trip_id}")
-async def get_trip(trip_id: Name) -> TripOut:
-    """Return a trip's current state, from its events."""
-    return TripOut.model_validate(await trips.get(trip_id))
+async def get_trip(trip_id: Name, caller: Traveller) -> TripOut:
+    """Return the current state of one of the caller's trips, from its events."""
+    with suppress(NotFoundError):
+        trip = await trips.get(trip_id)
+        if trip.traveller == caller.subject:
+            return TripOut.model_validate(trip)
+    # The same error for a missing trip and another traveller's, so that the response does not reveal which ids exist.
+    raise NotFoundError(f"you have no trip {trip_id}")
 
 
 @service.app.get("/trips")
-async def list_trips(traveller: Name) -> list[TripOut]:
-    """Return a traveller's 100 newest trips, from the read model."""
+async def list_trips(caller: Traveller) -> list[TripOut]:
+    """Return the caller's 100 newest trips, from the read model."""
     await trip_list.catch_up()  # Read-your-writes: without this, the newest changes could be missing.
-    query = select(TripRow).where(TripRow.traveller == traveller).order_by(TripRow.id.desc()).limit(100)
+    query = select(TripRow).where(TripRow.traveller == caller.subject).order_by(TripRow.id.desc()).limit(100)
     async with service.session() as session:
         return TripOut.from_objects(await session.scalars(query))

@@ -14,7 +14,6 @@ Name = Annotated[str, identifier(64)]
 
 
 class TripRequest(RequestBody):
-    traveller: Name
     hotel_id: Name
     flight_id: Name
     people: int = Field(ge=1, le=10)

@@ -1,8 +1,10 @@
 """Helpers for a service's own gRPC API. Actions and sagas need none of this.
 
-Write an ordinary `grpc.aio` servicer and pass it to `Service.add_servicer`::
+Write an ordinary `grpc.aio` servicer, declare who may call each method (see `dockyard.auth`), and pass it to
+`Service.add_servicer`::
 
     class TripServicer(trips_pb2_grpc.TripServiceServicer):
+        @allow_users("staff:trips")
         async def GetTrip(self, request, context):
             return to_message(trips_pb2.Trip, await read_trip(request.trip_id))
 

@@ -18,7 +18,7 @@ A complete service with a saga of local steps. It needs only PostgreSQL::
 
     sagas = service.coordinator(booking)
 
-    @service.app.post("/trips")
+    @service.app.post("/trips", dependencies=[Security(authenticate)])
     async def book_trip(request: TripRequest) -> str:
         async with service.transaction() as tx:
             trip_id = tx.new_id("trip")

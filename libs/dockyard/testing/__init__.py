@@ -10,7 +10,8 @@ starts once, on empty databases, and all tests share it, so let each test create
         system.kill("hotels")
         system.audit()
 
-The report of a failed test includes what the services logged during it.
+Requests carry the token of a user without scopes. Pass `user="ada"` or `scopes=["staff"]` to `http` to change that, or
+`user=None` to send no token. The report of a failed test includes what the services logged during it.
 
 **The participant contract.** Subclass `ParticipantContract` for each action. It tests duplicates, compensations that
 arrive first, and crashes before and after each commit.

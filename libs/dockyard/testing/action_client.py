@@ -1,6 +1,5 @@
 """A blocking gRPC client that sends one action's commands to its participant, as a coordinator does."""
 
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Self, TypeAlias
 
@@ -9,7 +8,7 @@ import pytest
 
 from dockyard.participant.action import Action
 from dockyard.runtime.clock import SystemClock
-from dockyard.testing.running_system import TIMEOUT_SECONDS, RunningSystem
+from dockyard.testing.running_system import TEST_CALLER, TIMEOUT_SECONDS, RunningSystem
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from dockyard_cli.local.polling import pause
 
@@ -24,6 +23,9 @@ CHANNEL_OPTIONS = (
 RETRY_INTERVAL_SECONDS = 0.1
 # A handler with a bug fails on every attempt, so its faults are not retried for the whole timeout.
 FAULTS_MAX = 100
+REFUSALS = frozenset(
+    {grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED}
+)
 
 
 class ActionClient:
@@ -32,7 +34,8 @@ class ActionClient:
     def __init__(self, system: RunningSystem, action: Action[Any, Any]) -> None:
         self.action = action
         self._system = system
-        address = system.platform.services[action.participant].grpc_address
+        address = system.platform.services[action.participant].internal_grpc_address
+        self._metadata = system.platform.peer_metadata(TEST_CALLER, action.participant)
         self._channel = grpc.insecure_channel(address, CHANNEL_OPTIONS)
         self._stub = participant_pb2_grpc.ParticipantServiceStub(self._channel)
         self._transactions: list[ActionTransaction] = []
@@ -60,14 +63,20 @@ class ActionClient:
         return self._send(command)
 
     def _send(self, command: participant_pb2.Command) -> participant_pb2.Result:
-        """Send a command, and repeat it while the participant is unreachable."""
+        """Send a command, and repeat it while the participant is unreachable. A refusal fails the test at once."""
         clock, batch = SystemClock(), participant_pb2.ExecuteBatchRequest(commands=[command])
         deadline = clock.monotonic() + TIMEOUT_SECONDS
-        while clock.monotonic() < deadline:
-            with suppress(grpc.RpcError):
-                return self._stub.ExecuteBatch(batch, timeout=TIMEOUT_SECONDS).results[0]
+        while True:
+            try:
+                return self._stub.ExecuteBatch(batch, timeout=TIMEOUT_SECONDS, metadata=self._metadata).results[0]
+            except grpc.RpcError as error:
+                if error.code() in REFUSALS:
+                    pytest.fail(
+                        f"{self.action.participant} refused the command: {error.code().name}: {error.details()}"
+                    )
+                if clock.monotonic() >= deadline:
+                    raise
             pause(RETRY_INTERVAL_SECONDS)
-        return self._stub.ExecuteBatch(batch, timeout=TIMEOUT_SECONDS).results[0]
 
 
 @dataclass(frozen=True, slots=True)

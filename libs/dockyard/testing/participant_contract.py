@@ -41,15 +41,15 @@ HANDLERS = {
 class ParticipantContract(ABC, Generic[RequestT]):
     """Tests that an action takes effect once and is fully reversed, despite duplicates, reordering and crashes.
 
-    Subclass it under a name that starts with `Test`. The tests send commands to the running participant over gRPC, as a
-    coordinator does::
+    Subclass it under a name that starts with `Test`. The tests send commands to the participant's internal gRPC port, as
+    a coordinator does. They have their own credential, so no service needs to call the participant yet::
 
         class TestReserveRooms(ParticipantContract[RoomRequest]):
             action = RESERVE_ROOMS
 
             def make_request(self, system: RunningSystem) -> RoomRequest:
-                hotel_id = system.new_id("hotel")
-                system.http("hotels").put(f"/hotels/{hotel_id}", json={"rooms": 10}).raise_for_status()
+                hotel_id, staff = system.new_id("hotel"), system.http("hotels", scopes=["staff:hotels"])
+                staff.put(f"/hotels/{hotel_id}", json={"rooms": 10}).raise_for_status()
                 return RoomRequest(hotel_id=hotel_id, rooms=2)
 
             def observe(self, system: RunningSystem, request: RoomRequest) -> object:

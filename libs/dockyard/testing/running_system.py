@@ -11,6 +11,7 @@ from sqlalchemy import Executable, Row, text
 
 from dockyard.audit.databases import open_databases
 from dockyard.audit.runner import AuditReport, audit, wait_until_settled
+from dockyard.auth.identity import OPERATOR
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.service.failpoint_api import FAILPOINT_PATH
 from dockyard.testing.retrying_transport import RetryingTransport
@@ -24,6 +25,8 @@ from dockyard_cli.system import System
 TIMEOUT_SECONDS = 90.0
 # A crash point can lie just after the last commit, so the process may still be alive when the system looks settled.
 LATE_CRASH_SECONDS = 10.0
+# The identity with which tests send commands to participants. No service can have this name.
+TEST_CALLER = "dockyard-testing"
 TEST_SETTINGS = {
     "failpoint_api": True,
     "shutdown_delay_seconds": 0,
@@ -45,24 +48,32 @@ class RunningSystem:
     def __init__(self, description: System, platform: LocalPlatform, stack: ExitStack) -> None:
         self.platform = platform
         self._description = description
-        self._stack = stack
         self._clock = SystemClock()
         self._ids = IdGenerator(self._clock)
-        self._clients: dict[str, httpx.Client] = {}
+        self._transport = stack.enter_context(RetryingTransport(TIMEOUT_SECONDS))
 
-    def http(self, service: str, *, admin: bool = False) -> httpx.Client:
+    def http(
+        self, service: str, *, user: str | None = "tester", scopes: Sequence[str] | None = None, admin: bool = False
+    ) -> httpx.Client:
         """Return a client for a service's REST API, or for its admin API.
 
         The client adds a new `Idempotency-Key` to a write that has none. It repeats a request with the same key while
         the service is unreachable or responds with 502, 503 or 504.
+
+        Args:
+            service: The service's name.
+            user: The subject of the client's token. None sends no token.
+            scopes: The token's scopes. Defaults to `operator` for the admin API, and otherwise to none.
+            admin: Call the admin API.
         """
         address = self.platform.services[self._check_name(service)]
+        if scopes is None:
+            scopes = [OPERATOR] if admin else []
+        headers = {} if user is None else {"Authorization": f"Bearer {self.platform.issuer.issue(user, scopes)}"}
         url = address.admin_url if admin else address.url
-        if url not in self._clients:
-            transport = RetryingTransport(TIMEOUT_SECONDS)
-            client = httpx.Client(base_url=url, transport=transport, timeout=TIMEOUT_SECONDS, trust_env=False)
-            self._clients[url] = self._stack.enter_context(client)
-        return self._clients[url]
+        return httpx.Client(
+            base_url=url, headers=headers, transport=self._transport, timeout=TIMEOUT_SECONDS, trust_env=False
+        )
 
     def query(self, service: str, statement: Executable | str, /, **parameters: object) -> Sequence[Row[Any]]:
         """Return the rows of a read-only query on a service's database.
@@ -177,7 +188,7 @@ class RunningSystem:
 @contextmanager
 def run_system(description: System) -> Iterator[RunningSystem]:
     """Run a system in a temporary directory, with the settings for tests, for the duration of a `with` block."""
-    options = PlatformOptions(system=description, fast_restarts=True)
+    options = PlatformOptions(system=description, fast_restarts=True, extra_caller=TEST_CALLER)
     for service in description.services:
         options = options.with_settings(service, **TEST_SETTINGS)
     with temporary_platform(options) as platform, ExitStack() as stack:

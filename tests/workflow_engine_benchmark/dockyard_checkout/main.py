@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from typing import Annotated
 
-from fastapi import Header
+from fastapi import Header, Security
 
-from dockyard import RejectedError, Saga, SagaRun, Service, Transaction
+from dockyard import RejectedError, Saga, SagaRun, Service, Transaction, anonymous
 from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, REJECTED, CheckoutSteps
 
 WAIT_TIMEOUT_SECONDS = 30
@@ -68,7 +68,8 @@ async def start_checkout(tx: Transaction, order: Order) -> Started:
     return Started(saga_id)
 
 
-@service.app.post("/orders")
+# The other engines authenticate no request, and the benchmark compares the same work.
+@service.app.post("/orders", dependencies=[Security(anonymous)])
 async def place_order(order: Order, idempotency_key: Annotated[str, Header()]) -> str:
     started = await start_checkout(order, key=idempotency_key)
     status = await sagas.wait(started.saga_id, WAIT_TIMEOUT_SECONDS)
