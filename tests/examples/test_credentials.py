@@ -27,7 +27,7 @@ RESERVE_ROOMS = Action("hotels", "reserve-rooms", request=Rooms, result=Rooms)
 def hotels() -> Iterator[RunningSystem]:
     with server_directory() as directory:
         description = copy_travel(directory) / "dockyard.toml"
-        description.write_text("[services.hotels]")
+        description.write_text('[services.hotels]\nsettings = {auth_issuer = "https://login.example"}')
         with run_system(System.load(description)) as system:
             yield system
 
@@ -40,9 +40,9 @@ def test_commands_reach_a_participant_without_callers(hotels: RunningSystem) -> 
 
 def test_a_refused_command_fails_the_test(hotels: RunningSystem, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LocalPlatform, "peer_metadata", lambda *_: (("authorization", "Bearer wrong"),))
-    with pytest.raises(pytest.fail.Exception, match="hotels refused the command: UNAUTHENTICATED"):
-        with ActionClient(hotels, RESERVE_ROOMS) as client:
-            client.begin(Rooms(hotel_id="unknown", rooms=1), is_tcc=False)(DO)
+    refusal = pytest.raises(pytest.fail.Exception, match="hotels refused the command: UNAUTHENTICATED")
+    with refusal, ActionClient(hotels, RESERVE_ROOMS) as client:
+        client.begin(Rooms(hotel_id="unknown", rooms=1), is_tcc=False)(DO)
 
 
 def test_an_admin_client_is_an_operator_by_default(hotels: RunningSystem, monkeypatch: pytest.MonkeyPatch) -> None:

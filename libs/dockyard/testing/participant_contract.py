@@ -41,8 +41,8 @@ HANDLERS = {
 class ParticipantContract(ABC, Generic[RequestT]):
     """Tests that an action takes effect once and is fully reversed, despite duplicates, reordering and crashes.
 
-    Subclass it under a name that starts with `Test`. The tests send commands to the participant's internal gRPC port, as
-    a coordinator does. They have their own credential, so no service needs to call the participant yet::
+    Subclass it under a name that starts with `Test`. The tests send commands to the participant's internal gRPC port,
+    as a coordinator does. They have their own credential, so no service needs to call the participant yet::
 
         class TestReserveRooms(ParticipantContract[RoomRequest]):
             action = RESERVE_ROOMS

@@ -29,6 +29,8 @@ LATE_CRASH_SECONDS = 10.0
 TEST_CALLER = "dockyard-testing"
 TEST_SETTINGS = {
     "failpoint_api": True,
+    # Tests sign their tokens with the development key, even if the system is configured with an identity provider.
+    "auth_issuer": "",
     "shutdown_delay_seconds": 0,
     # Repeat an external call soon after a crash has interrupted it.
     "recovery_min_age_seconds": 1,

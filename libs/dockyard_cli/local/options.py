@@ -37,6 +37,8 @@ class PlatformOptions:
         disabled_safeguards: Safeguards to disable, by service, for the control group of an experiment. A value is a
             comma-separated list of barrier, inbox, decision-log, concurrency-limit, rate-limit, breaker and
             retry-budget.
+        extra_caller: For tests: the name of a caller that every service accepts on its internal port, although the
+            system has no such service. `LocalPlatform.peer_metadata` returns its credential.
         system: The system to run. Defaults to the one that `System.find` finds.
     """
 
@@ -54,6 +56,7 @@ class PlatformOptions:
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     environ_once: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     disabled_safeguards: Mapping[str, str] = field(default_factory=dict)
+    extra_caller: str = ""
     system: System = field(default_factory=System.find)
 
     @classmethod

@@ -25,12 +25,16 @@ def with_secrets(
     return replace(persistent, role_passwords=passwords, secret_settings=settings)
 
 
-def with_credentials(persistent: PersistentPortsAndSecrets, system: System) -> PersistentPortsAndSecrets:
+def with_credentials(
+    persistent: PersistentPortsAndSecrets, system: System, extra_caller: str = ""
+) -> PersistentPortsAndSecrets:
     """Return the platform's saved secrets, generating the development key and any peer secret that is missing."""
     issuer = load_issuer(persistent.development_key)
+    extra_callers = (extra_caller,) if extra_caller else ()
     return replace(
         persistent,
-        peer_secrets=complete_peer_secrets(system, persistent.peer_secrets),
+        extra_callers=extra_callers,
+        peer_secrets=complete_peer_secrets(system, persistent.peer_secrets, extra_callers),
         development_key=issuer.private_key,
         development_public_key=issuer.public_key,
     )

@@ -99,7 +99,7 @@ def service_environ(
     }
     access = {
         "peers": peers,
-        "callers": system.callers(service.name),
+        "callers": [*system.callers(service.name), *persistent.extra_callers],
         "peer_secrets": persistent.peer_secrets.get(service.name),
         "auth_development_key": persistent.development_public_key,
     }

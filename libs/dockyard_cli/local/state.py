@@ -36,6 +36,8 @@ class PersistentPortsAndSecrets:
     secret_settings: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
     # The secret that each service shares with each of its gRPC peers.
     peer_secrets: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
+    # `PlatformOptions.extra_caller`, if there is one.
+    extra_callers: tuple[str, ...] = ()
     # The key pair of the development tokens, in PEM format. The services get only the public key.
     development_key: str = field(default="", repr=False)
     development_public_key: str = field(default="", repr=False)

@@ -151,7 +151,9 @@ class Supervisor:
         self._check_home_matches_system()
         offset = self._choose_port_offset()
         services = {name: self._system.services[name].with_port_offset(offset) for name in self._options.service_names}
-        persistent = with_credentials(self._state.persistent.at_offset(offset), self._system)
+        persistent = with_credentials(
+            self._state.persistent.at_offset(offset), self._system, self._options.extra_caller
+        )
         secrets = with_secrets(replace(persistent, replica_ports={}), (), self._system.load_plugin())
         for name in services:
             check_no_overrides(service_environ(name, self._system, "", "", "", secrets), os.environ)
