@@ -7,7 +7,7 @@
 
 services:
   secrets:
-    command: [secrets, create, /secrets, --tls]
+    command: [secrets, create, /secrets, --development-key, --tls]
     volumes: ["prometheus-secrets:/secrets/prometheus"]
   order: &order
     environment: {DOCKYARD_ORDER_TLS_DIRECTORY: /secrets/tls}

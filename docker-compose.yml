@@ -1,8 +1,9 @@
 # The platform on one machine: the services, PostgreSQL, Redis, Jaeger and a sample catalogue.
 #
 #   docker compose up --build --detach
-#   docker compose logs seed                 prints what to try next
-#   http://127.0.0.1:16686                   Jaeger
+#   docker compose logs seed                     prints what to try next
+#   docker compose run --rm dockyard token ada   prints an access token, signed with a development key
+#   http://127.0.0.1:16686                       Jaeger
 #
 # `--profile observability` adds tail sampling, metrics, alerts and dashboards (docs/observability.md). `--profile replicas`
 # adds a second replica of each service (docs/replicas.md). docs/deployment.md lists the variables.
@@ -92,7 +93,7 @@ services:
     <<: *job
     image: *tools-image
     build: {<<: *build, target: tools}
-    command: [secrets, create, /secrets]
+    command: [secrets, create, /secrets, --development-key]
     network_mode: none
     volumes: &all-secrets
       - order-secrets:/secrets/order
@@ -201,7 +202,7 @@ services:
     volumes: ["psp-secrets:/secrets:ro"]
     networks: [psp-data]
 
-  # The services.
+  # The services. Only their public ports are published: the admin and internal ports stay in the networks below.
 
   order: &order
     <<: *service
@@ -211,13 +212,17 @@ services:
       DOCKYARD_ORDER_HOST: 0.0.0.0
       DOCKYARD_ORDER_HTTP_PORT: 8101
       DOCKYARD_ORDER_GRPC_PORT: 9101
+      DOCKYARD_ORDER_INTERNAL_GRPC_PORT: 9111
       DOCKYARD_ORDER_ADMIN_HTTP_PORT: 8121
       DOCKYARD_ORDER_ADMIN_GRPC_PORT: 9121
+      DOCKYARD_ORDER_ALLOWED_HOSTS: localhost,127.0.0.1,order,order-admin,order-2,order-2-admin
+      DOCKYARD_ORDER_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_ORDER_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_ORDER_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_ORDER_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
       DOCKYARD_ORDER_CARD_PUBLIC_KEY_FILE: /secrets/card_public_key
-      DOCKYARD_ORDER_PEERS: '{"inventory": "inventory-grpc:9103", "payment": "payment-grpc:9102", "shipping": "shipping-grpc:9104"}'
+      DOCKYARD_ORDER_PEERS: '{"inventory": "inventory-grpc:9113", "payment": "payment-grpc:9112", "shipping": "shipping-grpc:9114"}'
+      DOCKYARD_ORDER_PEER_SECRETS_FILE: /secrets/peer_secrets
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01:8101", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}01:9101"]
     mem_limit: 160m
     depends_on:
@@ -240,13 +245,19 @@ services:
       DOCKYARD_PAYMENT_HOST: 0.0.0.0
       DOCKYARD_PAYMENT_HTTP_PORT: 8102
       DOCKYARD_PAYMENT_GRPC_PORT: 9102
+      DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT: 9112
       DOCKYARD_PAYMENT_ADMIN_HTTP_PORT: 8122
       DOCKYARD_PAYMENT_ADMIN_GRPC_PORT: 9122
+      DOCKYARD_PAYMENT_ALLOWED_HOSTS: localhost,127.0.0.1,payment,payment-admin,payment-2,payment-2-admin
+      DOCKYARD_PAYMENT_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_PAYMENT_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_PAYMENT_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_PAYMENT_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
       DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS_FILE: /secrets/card_private_keys
-      DOCKYARD_PAYMENT_PEERS: '{"order": "order-grpc:9101", "psp": "http://psp-http:8109"}'
+      DOCKYARD_PAYMENT_PSP_API_KEY_FILE: /secrets/psp_api_key
+      DOCKYARD_PAYMENT_PEERS: '{"order": "order-grpc:9111", "psp": "http://psp-http:8109"}'
+      DOCKYARD_PAYMENT_PEER_SECRETS_FILE: /secrets/peer_secrets
+      DOCKYARD_PAYMENT_CALLERS: '["order"]'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}02:8102", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}02:9102"]
     mem_limit: 160m
     depends_on:
@@ -268,12 +279,17 @@ services:
       DOCKYARD_INVENTORY_HOST: 0.0.0.0
       DOCKYARD_INVENTORY_HTTP_PORT: 8103
       DOCKYARD_INVENTORY_GRPC_PORT: 9103
+      DOCKYARD_INVENTORY_INTERNAL_GRPC_PORT: 9113
       DOCKYARD_INVENTORY_ADMIN_HTTP_PORT: 8123
       DOCKYARD_INVENTORY_ADMIN_GRPC_PORT: 9123
+      DOCKYARD_INVENTORY_ALLOWED_HOSTS: localhost,127.0.0.1,inventory,inventory-admin,inventory-2,inventory-2-admin
+      DOCKYARD_INVENTORY_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_INVENTORY_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_INVENTORY_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_INVENTORY_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
-      DOCKYARD_INVENTORY_PEERS: '{"order": "order-grpc:9101"}'
+      DOCKYARD_INVENTORY_PEERS: '{"order": "order-grpc:9111"}'
+      DOCKYARD_INVENTORY_PEER_SECRETS_FILE: /secrets/peer_secrets
+      DOCKYARD_INVENTORY_CALLERS: '["order"]'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}03:8103", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}03:9103"]
     mem_limit: 160m
     depends_on:
@@ -294,12 +310,17 @@ services:
       DOCKYARD_SHIPPING_HOST: 0.0.0.0
       DOCKYARD_SHIPPING_HTTP_PORT: 8104
       DOCKYARD_SHIPPING_GRPC_PORT: 9104
+      DOCKYARD_SHIPPING_INTERNAL_GRPC_PORT: 9114
       DOCKYARD_SHIPPING_ADMIN_HTTP_PORT: 8124
       DOCKYARD_SHIPPING_ADMIN_GRPC_PORT: 9124
+      DOCKYARD_SHIPPING_ALLOWED_HOSTS: localhost,127.0.0.1,shipping,shipping-admin,shipping-2,shipping-2-admin
+      DOCKYARD_SHIPPING_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_SHIPPING_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_SHIPPING_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
-      DOCKYARD_SHIPPING_PEERS: '{"order": "order-grpc:9101"}'
+      DOCKYARD_SHIPPING_PEERS: '{"order": "order-grpc:9111"}'
+      DOCKYARD_SHIPPING_PEER_SECRETS_FILE: /secrets/peer_secrets
+      DOCKYARD_SHIPPING_CALLERS: '["order"]'
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}04:8104", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}04:9104"]
     mem_limit: 160m
     depends_on:
@@ -317,7 +338,7 @@ services:
   order-2:
     <<: *order
     profiles: [replicas]
-    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}11:8101", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}11:9101"]
+    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}41:8101", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}41:9101"]
     networks:
       front:
       order-data: {aliases: [order-2-admin]}
@@ -328,7 +349,7 @@ services:
   payment-2:
     <<: *payment
     profiles: [replicas]
-    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}12:8102", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}12:9102"]
+    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}42:8102", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}42:9102"]
     networks:
       front:
       payment-data: {aliases: [payment-2-admin]}
@@ -338,7 +359,7 @@ services:
   inventory-2:
     <<: *inventory
     profiles: [replicas]
-    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}13:8103", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}13:9103"]
+    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}43:8103", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}43:9103"]
     networks:
       front:
       inventory-data: {aliases: [inventory-2-admin]}
@@ -347,7 +368,7 @@ services:
   shipping-2:
     <<: *shipping
     profiles: [replicas]
-    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}14:8104", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}14:9104"]
+    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}44:8104", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}44:9104"]
     networks:
       front:
       shipping-data: {aliases: [shipping-2-admin]}
@@ -361,6 +382,10 @@ services:
       DOCKYARD_PSP_HOST: 0.0.0.0
       DOCKYARD_PSP_HTTP_PORT: 8109
       DOCKYARD_PSP_ADMIN_HTTP_PORT: 8129
+      DOCKYARD_PSP_ALLOWED_HOSTS: localhost,127.0.0.1,psp,psp-admin,psp-http
+      DOCKYARD_PSP_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
+      DOCKYARD_PSP_API_KEY_FILE: /secrets/api_key
+      DOCKYARD_PSP_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_PSP_DATABASE_URL_FILE: /secrets/database_url
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09:8109"]
     mem_limit: 128m
@@ -392,6 +417,7 @@ services:
         dockyard seed --public-url http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01
         echo
         echo "Run each command in a container:  docker compose run --rm dockyard order place lamp=1"
+        echo "Get a token for curl or /docs:    docker compose run --rm dockyard token ada"
         echo "See the traces in Jaeger:         http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86"
     environment: {DOCKYARD_HOME: /secrets/target.json}
     depends_on:

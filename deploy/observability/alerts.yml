@@ -56,6 +56,13 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: the circuit breaker for {{ $labels.peer }} is open"}
+      - alert: PeerCallsRefused
+        expr: |
+          sum by (service) (rate(dockyard_grpc_calls_total{
+            method=~"dockyard.v1.(Participant|Coordinator)Service/.*", code=~"UNAUTHENTICATED|PERMISSION_DENIED"}[2m])) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {summary: "{{ $labels.service }} refuses the credentials of calls to its internal port"}
       - alert: DatabasePoolExhausted
         expr: avg_over_time(dockyard_database_connections[5m]) / dockyard_database_connections_max > 0.9
         for: 5m

@@ -19,14 +19,15 @@ spec:
       initContainers:
         - name: schema
           args: [inventory, migrate]
-          envFrom: [{configMapRef: {name: inventory}}]
+          envFrom: [{configMapRef: {name: inventory}}, {configMapRef: {name: auth}, prefix: DOCKYARD_INVENTORY_}]
       containers:
         - name: service
           args: [inventory]
-          envFrom: [{configMapRef: {name: inventory}}]
+          envFrom: [{configMapRef: {name: inventory}}, {configMapRef: {name: auth}, prefix: DOCKYARD_INVENTORY_}]
           ports:
             - {name: http, containerPort: 8103}
             - {name: grpc, containerPort: 9103}
+            - {name: internal-grpc, containerPort: 9113}
             - {name: admin-http, containerPort: 8123}
             - {name: admin-grpc, containerPort: 9123}
           resources: {requests: {cpu: 200m, memory: 160Mi}, limits: {memory: 160Mi}}
@@ -47,7 +48,7 @@ spec:
     - {name: http, port: 8103, targetPort: http}
     - {name: grpc, port: 9103, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# Headless Service for calls between services. It resolves to every pod, and the client balances the load.
+# The internal port, for other services only. The Service is headless, so that the client balances across the pods.
 apiVersion: v1
 kind: Service
 metadata: {name: inventory-grpc}
@@ -55,7 +56,7 @@ spec:
   clusterIP: None
   selector: {app.kubernetes.io/name: inventory}
   ports:
-    - {name: grpc, port: 9103, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9113, targetPort: internal-grpc, appProtocol: kubernetes.io/h2c}
 ---
 # The admin API and metrics. Do not expose this Service to clients.
 apiVersion: v1

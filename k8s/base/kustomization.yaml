@@ -1,4 +1,5 @@
-# The four services. An overlay provides PostgreSQL, Redis, the payment provider and the secrets.
+# The four services. An overlay provides PostgreSQL, Redis, the payment provider, the secrets, and the ConfigMap
+# `auth` with the settings that all services use to verify tokens.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [namespace.yaml, order.yaml, payment.yaml, inventory.yaml, shipping.yaml]

@@ -17,14 +17,15 @@ spec:
       initContainers:
         - name: schema
           args: [order, migrate]
-          envFrom: [{configMapRef: {name: order}}]
+          envFrom: [{configMapRef: {name: order}}, {configMapRef: {name: auth}, prefix: DOCKYARD_ORDER_}]
       containers:
         - name: service
           args: [order]
-          envFrom: [{configMapRef: {name: order}}]
+          envFrom: [{configMapRef: {name: order}}, {configMapRef: {name: auth}, prefix: DOCKYARD_ORDER_}]
           ports:
             - {name: http, containerPort: 8101}
             - {name: grpc, containerPort: 9101}
+            - {name: internal-grpc, containerPort: 9111}
             - {name: admin-http, containerPort: 8121}
             - {name: admin-grpc, containerPort: 9121}
           resources: {requests: {cpu: 500m, memory: 160Mi}, limits: {memory: 160Mi}}
@@ -45,7 +46,7 @@ spec:
     - {name: http, port: 8101, targetPort: http}
     - {name: grpc, port: 9101, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# Headless Service for calls between services. It resolves to every pod, and the client balances the load.
+# The internal port, for other services only. The Service is headless, so that the client balances across the pods.
 apiVersion: v1
 kind: Service
 metadata: {name: order-grpc}
@@ -53,7 +54,7 @@ spec:
   clusterIP: None
   selector: {app.kubernetes.io/name: order}
   ports:
-    - {name: grpc, port: 9101, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9111, targetPort: internal-grpc, appProtocol: kubernetes.io/h2c}
 ---
 # The admin API and metrics. Do not expose this Service to clients.
 apiVersion: v1

@@ -19,14 +19,15 @@ spec:
       initContainers:
         - name: schema
           args: [payment, migrate]
-          envFrom: [{configMapRef: {name: payment}}]
+          envFrom: [{configMapRef: {name: payment}}, {configMapRef: {name: auth}, prefix: DOCKYARD_PAYMENT_}]
       containers:
         - name: service
           args: [payment]
-          envFrom: [{configMapRef: {name: payment}}]
+          envFrom: [{configMapRef: {name: payment}}, {configMapRef: {name: auth}, prefix: DOCKYARD_PAYMENT_}]
           ports:
             - {name: http, containerPort: 8102}
             - {name: grpc, containerPort: 9102}
+            - {name: internal-grpc, containerPort: 9112}
             - {name: admin-http, containerPort: 8122}
             - {name: admin-grpc, containerPort: 9122}
           resources: {requests: {cpu: 250m, memory: 160Mi}, limits: {memory: 160Mi}}
@@ -47,7 +48,7 @@ spec:
     - {name: http, port: 8102, targetPort: http}
     - {name: grpc, port: 9102, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# Headless Service for calls between services. It resolves to every pod, and the client balances the load.
+# The internal port, for other services only. The Service is headless, so that the client balances across the pods.
 apiVersion: v1
 kind: Service
 metadata: {name: payment-grpc}
@@ -55,7 +56,7 @@ spec:
   clusterIP: None
   selector: {app.kubernetes.io/name: payment}
   ports:
-    - {name: grpc, port: 9102, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9112, targetPort: internal-grpc, appProtocol: kubernetes.io/h2c}
 ---
 # The admin API and metrics. Do not expose this Service to clients.
 apiVersion: v1

@@ -19,14 +19,15 @@ spec:
       initContainers:
         - name: schema
           args: [shipping, migrate]
-          envFrom: [{configMapRef: {name: shipping}}]
+          envFrom: [{configMapRef: {name: shipping}}, {configMapRef: {name: auth}, prefix: DOCKYARD_SHIPPING_}]
       containers:
         - name: service
           args: [shipping]
-          envFrom: [{configMapRef: {name: shipping}}]
+          envFrom: [{configMapRef: {name: shipping}}, {configMapRef: {name: auth}, prefix: DOCKYARD_SHIPPING_}]
           ports:
             - {name: http, containerPort: 8104}
             - {name: grpc, containerPort: 9104}
+            - {name: internal-grpc, containerPort: 9114}
             - {name: admin-http, containerPort: 8124}
             - {name: admin-grpc, containerPort: 9124}
           resources: {requests: {cpu: 150m, memory: 160Mi}, limits: {memory: 160Mi}}
@@ -47,7 +48,7 @@ spec:
     - {name: http, port: 8104, targetPort: http}
     - {name: grpc, port: 9104, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# Headless Service for calls between services. It resolves to every pod, and the client balances the load.
+# The internal port, for other services only. The Service is headless, so that the client balances across the pods.
 apiVersion: v1
 kind: Service
 metadata: {name: shipping-grpc}
@@ -55,7 +56,7 @@ spec:
   clusterIP: None
   selector: {app.kubernetes.io/name: shipping}
   ports:
-    - {name: grpc, port: 9104, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9114, targetPort: internal-grpc, appProtocol: kubernetes.io/h2c}
 ---
 # The admin API and metrics. Do not expose this Service to clients.
 apiVersion: v1

@@ -17,11 +17,11 @@ spec:
       initContainers:
         - name: schema
           args: [psp, migrate]
-          envFrom: [{configMapRef: {name: psp}}]
+          envFrom: [{configMapRef: {name: psp}}, {configMapRef: {name: auth}, prefix: DOCKYARD_PSP_}]
       containers:
         - name: service
           args: [psp]
-          envFrom: [{configMapRef: {name: psp}}]
+          envFrom: [{configMapRef: {name: psp}}, {configMapRef: {name: auth}, prefix: DOCKYARD_PSP_}]
           ports:
             - {name: http, containerPort: 8109}
             - {name: admin-http, containerPort: 8129}

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 from alembic.script import ScriptDirectory
 from packaging.utils import canonicalize_name
@@ -93,6 +94,14 @@ def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: DockerCl
         log = project.compose("logs", "seed")
         assert "http://127.0.0.1:8201/docs" in log and "http://127.0.0.1:8286" in log
         project.trace_an_order()
+
+
+def test_a_token_from_the_tools_container_is_accepted(docker: DockerCli) -> None:
+    with compose_project(docker, "dockyard-token", (82, 92)) as project:
+        token = project.compose("run", "--rm", "-T", "dockyard", "token", "ada").strip()
+        with httpx.Client(base_url="http://127.0.0.1:8201", trust_env=False) as order:
+            assert order.get("/v1/orders").status_code == 401
+            assert order.get("/v1/orders", headers={"authorization": f"Bearer {token}"}).status_code == 200
 
 
 def test_seeding_can_be_skipped(docker: DockerCli) -> None:
@@ -201,6 +210,8 @@ def test_backup_taken_under_load_can_be_restored(docker: DockerCli, tmp_path: Pa
 
         project.restore(tmp_path / "backup.tar")
 
+        may_change = "SELECT has_table_privilege('shop_order', 'events', 'UPDATE, DELETE, TRUNCATE')"
+        assert project.compose("exec", "-T", "postgres", "psql", "-Atc", may_change, "shop_order", "postgres") == "f\n"
         audit = project.run_cli("audit", "--settle-seconds", "90")
         assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
         assert audit["checked"]["orders"] <= ordered

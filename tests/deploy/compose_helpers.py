@@ -156,7 +156,7 @@ class ComposeProject:
     def write_target(self, directory: Path) -> Path:
         """Write the JSON file of service addresses that the CLI's `--target` option reads, and return its path.
 
-        The file has no database URLs, because the host cannot reach the databases.
+        The file has the project's development key, but no database URLs, because the host cannot reach the databases.
         """
         http, grpc = self.ports
         services = {
@@ -168,7 +168,8 @@ class ComposeProject:
             for item in SERVICES
         }
         path = directory / f"{self.name}.json"
-        path.write_text(json.dumps({"services": services}))
+        inside = json.loads(self.compose("run", "--rm", "-T", "--entrypoint=cat", "dockyard", "/secrets/target.json"))
+        path.write_text(json.dumps({**inside, "services": services, "database_urls": {}}))
         return path
 
     def run_cli(self, *arguments: str) -> dict[str, Any]:

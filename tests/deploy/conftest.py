@@ -1,22 +1,27 @@
-"""Fixtures for the tests of the Kubernetes manifests."""
+"""Fixtures for the tests of the deployments."""
 
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from tests.shop_system import SHOP
-
 ROOT = Path(__file__).parents[2]
+
+
+def create_secrets(directory: Path, *options: str) -> Path:
+    """Run `dockyard secrets create`, and return the directory."""
+    command = [sys.executable, "-m", "dockyard_cli", "secrets", "create", str(directory), *options]
+    subprocess.run(command, cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
+    return directory
 
 
 @pytest.fixture(scope="session")
 def k8s(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a temporary copy of the Kubernetes manifests (k8s/), with generated secrets for the dev overlay."""
+    """Return a temporary copy of the Kubernetes manifests (k8s/), with each overlay's secrets and certificates."""
     copy = tmp_path_factory.mktemp("kubernetes") / "k8s"
     shutil.copytree(ROOT / "k8s", copy, ignore=shutil.ignore_patterns("secrets"))
-    SecretsDirectory(copy / "overlays/dev/secrets", SHOP).generate(
-        PostgresAndRedisAddresses("postgres:5432", "redis:6379")
-    )
+    create_secrets(copy / "overlays/dev/secrets", "--development-key", "--tls")
+    create_secrets(copy / "overlays/prod/secrets", "--tls")
     return copy

@@ -10,18 +10,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
-from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from shop.service_names import SERVICE_NAMES
+from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
 from tests.deploy.external_tools import eventually
 from tests.deploy.kubernetes_control_plane import KubectlClient, build_binaries, run_cluster
-from tests.shop_system import SHOP
 
-# The number of pods per app after a rollout. The autoscaler keeps two of each participant. The `tools` pods are the
+# The number of pods per app after a rollout. The autoscaler keeps two of each service. The `tools` pods are the
 # `databases` Job and the audit.
 EXPECTED_PODS = {
     "dev": {**dict.fromkeys((*SERVICE_NAMES, "postgres", "redis", "jaeger", "seed"), 1), "tools": 2},
-    "prod": {"order": 1, "payment": 2, "inventory": 2, "shipping": 2},
+    "prod": dict.fromkeys(MESSAGING_SERVICES, 2),
 }
 REPLICA_FIELDS = ("replicas", "updatedReplicas", "availableReplicas")
 
@@ -47,9 +46,6 @@ def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 def create_secrets(cluster: KubectlClient, directory: Path) -> None:
     """Create the production Secrets as k8s/README.md describes."""
-    SecretsDirectory(directory, SHOP).generate(
-        PostgresAndRedisAddresses("db.example.com:5432", "redis.example.com:6379")
-    )
     cluster.kubectl("apply", "-f", directory / "../../../base/namespace.yaml")
     for name in ("order", "payment", "inventory", "shipping"):
         cluster.kubectl("create", "secret", "generic", f"{name}-secrets", f"--from-file={directory / name}")
@@ -96,8 +92,10 @@ def test_upgrade_replaces_every_pod_and_can_be_rolled_back(applied: KubectlClien
     wait_for_pods(applied, pods)
     before = pod_versions(applied, "payment")
     upgraded = Path(shutil.copytree(overlay, overlay.with_name(f"{overlay.name}-next"))) / "kustomization.yaml"
-    text = re.sub(r"newTag: [\w.]+", "newTag: next", upgraded.read_text())
-    upgraded.write_text(text.replace("literals: [", "literals: [DOCKYARD_PAYMENT_LOG_LEVEL=debug, "))
+    changed = yaml.safe_load(re.sub(r"newTag: [\w.]+", "newTag: next", upgraded.read_text()))
+    (payment,) = (item for item in changed["configMapGenerator"] if item["name"] == "payment")
+    payment["literals"].append("DOCKYARD_PAYMENT_LOG_LEVEL=debug")
+    upgraded.write_text(yaml.safe_dump(changed))
 
     upgrade(applied, upgraded.parent)
     wait_for_pods(applied, pods)

@@ -11,9 +11,15 @@ from typing import Any
 import pytest
 import yaml
 
-from dockyard.runtime.settings import load_settings
-from dockyard.service.serve import load_definition
+from dockyard.runtime.settings import InvalidSettingsError
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
+from tests.deploy.deployed_settings import (
+    accepts_host,
+    check_development_access,
+    check_peer_credentials,
+    grpc_pairs,
+    load_deployed_settings,
+)
 from tests.e2e.test_readme import quick_start_commands
 from tests.shop_system import SERVICES, SHOP
 
@@ -217,7 +223,9 @@ def environment(manifests: Sequence[Manifest], service: str) -> dict[str, str]:
     maps = filter_by_kind(manifests, "ConfigMap")
     (container,) = filter_by_kind(manifests, "Deployment")[service]["spec"]["template"]["spec"]["containers"]
     variables = {
-        k: v for source in container["envFrom"] for k, v in maps[source["configMapRef"]["name"]]["data"].items()
+        source.get("prefix", "") + name: value
+        for source in container["envFrom"]
+        for name, value in maps[source["configMapRef"]["name"]]["data"].items()
     }
     for item in container.get("env", ()):
         key = item.get("valueFrom", {}).get("configMapKeyRef")
@@ -226,19 +234,37 @@ def environment(manifests: Sequence[Manifest], service: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("overlay", ["dev", "dev-with-all"])
-def test_manifest_environment_is_valid_for_each_service(
-    tree: Path, overlay: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    manifests = load_manifests(tree / f"{overlay}.yaml")
-    for service in SERVICES:
-        mounted = f"{tree}/overlays/dev/secrets/{service.name}/"
-        environ = {k: v.replace("/secrets/", mounted) for k, v in environment(manifests, service.name).items()}
-        with monkeypatch.context() as patched:
-            for name, value in environ.items():
-                patched.setenv(name, value)
-            settings = load_settings(load_definition(service.package).settings)
+async def test_development_services_accept_their_peers_and_the_cli(tree: Path, overlay: str) -> None:
+    manifests, secrets = load_manifests(tree / f"{overlay}.yaml"), tree / "overlays/dev/secrets"
+    deployed = {name: load_deployed_settings(name, environment(manifests, name), secrets) for name in SERVICE_NAMES}
+    check_peer_credentials(deployed, secrets)
+    await check_development_access(deployed, secrets)
+    for settings in deployed.values():
         assert settings.host == "0.0.0.0"  # noqa: S104
         assert bool(settings.tls_directory) == (overlay != "dev")
+
+
+async def test_production_services_accept_their_peers_once_the_issuer_is_set(tree: Path) -> None:
+    manifests, secrets = load_manifests(tree / "prod.yaml"), tree / "overlays/prod/secrets"
+    deployed = {}
+    for name in service_deployments(manifests):
+        environ = environment(manifests, name)
+        with pytest.raises(InvalidSettingsError, match="AUTH_ISSUER: must be the https URL"):
+            load_deployed_settings(name, environ, secrets)
+        environ[f"{SHOP.services[name].env_prefix}AUTH_ISSUER"] = "https://login.example.com"
+        deployed[name] = load_deployed_settings(name, environ, secrets)
+        for host in (f"{name}.example.com", f"{name}.dockyard", f"{name}-admin.dockyard.svc.cluster.local"):
+            assert await accepts_host(deployed[name], host), host
+    check_peer_credentials(deployed, secrets)
+
+
+def test_peer_addresses_are_services_on_the_internal_ports(manifests: Sequence[Manifest]) -> None:
+    for client, server in grpc_pairs():
+        peers = json.loads(environment(manifests, client)[f"{SHOP.services[client].env_prefix}PEERS"])
+        host, port = peers[server].split(":")
+        spec = filter_by_kind(manifests, "Service")[host]["spec"]
+        assert spec["selector"] == {"app.kubernetes.io/name": server}
+        assert [(item["port"], item["targetPort"]) for item in spec["ports"]] == [(int(port), "internal-grpc")]
 
 
 @pytest.mark.parametrize(
@@ -278,7 +304,7 @@ def expected_edges() -> set[NetworkConnection]:
     edges |= {(name, "jaeger", 4317) for name in SERVICE_NAMES}
     edges |= {("seed", name, ports[name].http_port) for name in MESSAGING_SERVICES}
     for service in SERVICES:
-        edges |= {(service.name, peer, ports[peer].grpc_port) for peer in SHOP.grpc_peers(service.name)}
+        edges |= {(service.name, peer, ports[peer].internal_grpc_port) for peer in SHOP.grpc_peers(service.name)}
         edges |= {(service.name, peer, ports[peer].http_port) for peer in service.http_peers}
     return edges
 
@@ -315,6 +341,13 @@ def test_network_policies_allow_only_the_required_traffic(tree: Path, overlay: s
     egress = {(a, b, ports) for a in names for b in names for ports in allowed_ports(policies, "egress", a, b)}
     ingress = {(a, b, ports) for a in names for b in names for ports in allowed_ports(policies, "ingress", b, a)}
     assert egress == ingress == {(a, b, (port, port)) for a, b, port in expected_edges()}
+
+
+def test_production_services_may_reach_the_issuer(tree: Path) -> None:
+    manifests = load_manifests(tree / "prod.yaml")
+    policies = list(filter_by_kind(manifests, "NetworkPolicy").values())
+    for name in service_deployments(manifests):
+        assert (443, 443) in allowed_ports(policies, "egress", name, "issuer"), name
 
 
 def test_checkov_reports_only_accepted_findings(path: Path) -> None:

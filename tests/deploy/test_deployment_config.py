@@ -14,10 +14,18 @@ import pytest
 import yaml
 from opentelemetry.sdk import environment_variables as otel
 
+from dockyard.runtime.settings import InvalidSettingsError
 from dockyard_cli import ServiceSpec
-from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.local import postgres
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
+from tests.deploy.conftest import create_secrets
+from tests.deploy.deployed_settings import (
+    accepts_host,
+    check_development_access,
+    check_peer_credentials,
+    grpc_pairs,
+    load_deployed_settings,
+)
 from tests.shop_system import SERVICES, SHOP
 from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
@@ -32,6 +40,19 @@ def load_yaml(path: str) -> list[dict[str, Any]]:
 
 def compose_service(service: str) -> dict[str, Any]:
     return dict(load_yaml("docker-compose.yml")[0]["services"][service])
+
+
+def compose_environ(service: str) -> dict[str, str]:
+    return {name: str(value) for name, value in compose_service(service)["environment"].items()}
+
+
+def compose_replicas(service: str) -> list[str]:
+    return [service, f"{service}-2"] if service in MESSAGING_SERVICES else [service]
+
+
+def compose_aliases(service: str) -> dict[str, list[str]]:
+    """Return a Compose service's additional host names in each of its networks."""
+    return {name: item["aliases"] if item else [] for name, item in compose_service(service)["networks"].items()}
 
 
 def manifest_directory(service: str) -> str:
@@ -51,13 +72,15 @@ def kubernetes_environ(service: str, overlay: str) -> dict[str, str]:
     for generator in load_yaml(f"k8s/overlays/{overlay}/kustomization.yaml")[0]["configMapGenerator"]:
         if generator["name"] == service:
             lines += generator["literals"]
+        elif generator["name"] == "auth":
+            lines += [SHOP.services[service].env_prefix + line for line in generator["literals"]]
     return dict(line.split("=", 1) for line in lines if not line.startswith("#"))
 
 
 def iter_service_environs() -> Iterator[tuple[str, str, dict[str, str]]]:
     """Yield (deployment, service, environment variables) for each service in Compose and in each overlay."""
     for service in SERVICE_NAMES:
-        yield "docker-compose.yml", service, {k: str(v) for k, v in compose_service(service)["environment"].items()}
+        yield "docker-compose.yml", service, compose_environ(service)
         for overlay in OVERLAYS:
             if (overlay, service) != ("prod", "psp"):
                 yield f"k8s/overlays/{overlay}", service, kubernetes_environ(service, overlay)
@@ -82,14 +105,65 @@ def test_required_settings_are_set_and_none_is_unknown(service: str, variables: 
 @pytest.mark.parametrize(("service", "variables"), CASES)
 def test_ports_and_peer_addresses_match_the_system_file(service: str, variables: dict[str, str]) -> None:
     item = SHOP.services[service]
-    for field in ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port"):
+    for field in ("http_port", "grpc_port", "internal_grpc_port", "admin_http_port", "admin_grpc_port"):
         assert int(variables.get(f"{item.env_prefix}{field.upper()}", 0)) == getattr(item, field)
     peers = json.loads(variables.get(f"{item.env_prefix}PEERS", "{}"))
     assert peers.keys() == {*SHOP.grpc_peers(service), *item.http_peers}
     for peer, address in peers.items():
         if "example.com" not in address:
-            port = SHOP.services[peer].http_port if peer in item.http_peers else SHOP.services[peer].grpc_port
+            callee = SHOP.services[peer]
+            port = callee.http_port if peer in item.http_peers else callee.internal_grpc_port
             assert address.removeprefix("http://").startswith(peer) and address.endswith(f":{port}")
+
+
+@pytest.mark.parametrize("file", ["docker-compose.yml", "docker-compose.tls.yml"])
+def test_compose_creates_a_development_key(file: str, tmp_path: Path) -> None:
+    _, _, _, *options = load_yaml(file)[0]["services"]["secrets"]["command"]
+    secrets = create_secrets(tmp_path, *options)
+    assert load_deployed_settings("order", compose_environ("order"), secrets).auth_development_key
+
+
+@pytest.fixture
+def dev_secrets(k8s: Path) -> Path:
+    return k8s / "overlays/dev/secrets"
+
+
+async def test_compose_services_accept_their_peers_and_the_cli(dev_secrets: Path) -> None:
+    deployed = {name: load_deployed_settings(name, compose_environ(name), dev_secrets) for name in SERVICE_NAMES}
+    check_peer_credentials(deployed, dev_secrets)
+    await check_development_access(deployed, dev_secrets)
+
+
+@pytest.mark.parametrize(("client", "server"), grpc_pairs())
+def test_compose_peer_address_resolves_to_every_replica(client: str, server: str) -> None:
+    for caller in compose_replicas(client):
+        host, _ = json.loads(compose_environ(caller)[f"{SHOP.services[client].env_prefix}PEERS"])[server].split(":")
+        for callee in compose_replicas(server):
+            aliases = compose_aliases(callee)
+            assert any(host in aliases.get(network, ()) for network in compose_aliases(caller)), (caller, callee)
+
+
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+async def test_compose_replicas_accept_all_their_http_names(service: str, dev_secrets: Path) -> None:
+    for replica in compose_replicas(service):
+        settings = load_deployed_settings(service, compose_environ(replica), dev_secrets)
+        for host in {replica}.union(*compose_aliases(replica).values()) - {f"{service}-grpc"}:
+            assert await accepts_host(settings, host), host
+
+
+@pytest.mark.parametrize("service", MESSAGING_SERVICES)
+def test_production_needs_an_issuer_and_refuses_a_development_key(service: str, k8s: Path, dev_secrets: Path) -> None:
+    prefix, secrets = SHOP.services[service].env_prefix, k8s / "overlays/prod/secrets"
+    environ = kubernetes_environ(service, "prod")
+    with pytest.raises(InvalidSettingsError, match=f"{prefix}AUTH_ISSUER: must be the https URL"):
+        load_deployed_settings(service, environ, secrets)
+
+    environ[f"{prefix}AUTH_ISSUER"] = "https://login.example.com"
+    assert load_deployed_settings(service, environ, secrets).auth_development_key == ""
+
+    environ[f"{prefix}AUTH_DEVELOPMENT_KEY"] = (dev_secrets / service / "auth_development_key").read_text()
+    with pytest.raises(InvalidSettingsError, match=f"{prefix}AUTH_DEVELOPMENT_KEY: not allowed"):
+        load_deployed_settings(service, environ, secrets)
 
 
 @pytest.mark.parametrize("service", SERVICES, ids=SERVICE_NAMES)
@@ -101,8 +175,9 @@ def test_container_ports_and_memory_limits_are_consistent(service: ServiceSpec) 
 
 
 @pytest.mark.parametrize("service", SERVICES, ids=SERVICE_NAMES)
-def test_admin_ports_are_not_published(service: ServiceSpec) -> None:
-    published = {int(port.rsplit(":", 1)[1]) for port in compose_service(service.name)["ports"]}
+def test_admin_and_internal_ports_are_not_published(service: ServiceSpec) -> None:
+    replicas = [compose_service(name) for name in compose_replicas(service.name)]
+    published = {int(port.rsplit(":", 1)[1]) for replica in replicas for port in replica["ports"]}
     exposed = {
         name: {port["port"] for port in find_manifest(service.name, "Service", name)["spec"]["ports"]}
         for name in (service.name, f"{service.name}-admin")
@@ -184,21 +259,20 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
     assert (result.returncode, set(result.stdout.splitlines())) == ((0, pinned) if registry_available else (1, set()))
 
 
-def test_mounted_secrets_match_the_generated_ones(tmp_path: Path) -> None:
-    generated = {
-        str(path.relative_to(tmp_path))
-        for path in SecretsDirectory(tmp_path, SHOP).generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
-    }
+def test_mounted_secrets_match_the_generated_ones(dev_secrets: Path) -> None:
+    generated = {str(path.relative_to(dev_secrets)) for path in dev_secrets.glob("*/*") if path.is_file()}
+    generated.remove("tools/authority.pem")
     generators = load_yaml("k8s/overlays/dev/kustomization.yaml")[0]["secretGenerator"]
     assert {path.removeprefix("secrets/") for item in generators for path in item["files"]} == generated
     for item in generators:
         owner = item["name"].removesuffix("-secrets")
         assert all(path.startswith(f"secrets/{owner}/") for path in item["files"]), item["name"]
-    for _, service, variables in iter_service_environs():
+    for where, service, variables in iter_service_environs():
+        unused = {f"{service}/auth_development_key"} if where.endswith("prod") else set()
         files = {
             f"{service}{path.removeprefix('/secrets')}" for name, path in variables.items() if name.endswith("_FILE")
         }
-        assert files == {path for path in generated if path.startswith(f"{service}/")}
+        assert files == {path for path in generated if path.startswith(f"{service}/")} - unused
 
 
 def test_external_namespaces_reach_only_their_ports() -> None:
@@ -218,15 +292,13 @@ def test_external_namespaces_reach_only_their_ports() -> None:
 
 
 def test_tls_overlays_cover_every_service() -> None:
-    all_services = load_yaml("docker-compose.yml")[0]["services"]
     tls_services = load_yaml("docker-compose.tls.yml")[0]["services"]
     component = load_yaml("k8s/components/tls/kustomization.yaml")[0]["patches"]
     patched = {item["target"]["name"]: item["patch"] for item in component if item["target"]["kind"] == "Deployment"}
     assert set(patched) == set(SERVICE_NAMES)
     for service in SERVICES:
         variable = f"{service.env_prefix}TLS_DIRECTORY"
-        # Every service except psp has a second replica.
-        for name in {service.name, f"{service.name}-2"} & all_services.keys():
+        for name in compose_replicas(service.name):
             assert tls_services[name]["environment"] == {variable: "/secrets/tls"}
         assert f"{{name: {variable}, value: /tls}}" in patched[service.name]
 

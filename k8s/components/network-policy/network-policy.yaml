@@ -16,7 +16,7 @@ spec:
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
       ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
 ---
-# The order service calls the participants, and they query it for the outcome of an order.
+# The order service calls the participants, and they query it for the outcome of an order. Both use the internal ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: order}
@@ -28,14 +28,14 @@ spec:
         - podSelector:
             matchExpressions:
               - {key: app.kubernetes.io/name, operator: In, values: [payment, inventory, shipping]}
-      ports: [{port: 9101}]
+      ports: [{port: 9111}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: payment}}}]
-      ports: [{port: 9102}]
+      ports: [{port: 9112}]
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: inventory}}}]
-      ports: [{port: 9103}]
+      ports: [{port: 9113}]
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: shipping}}}]
-      ports: [{port: 9104}]
+      ports: [{port: 9114}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -45,10 +45,10 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 9102}]
+      ports: [{port: 9112}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 9101}]
+      ports: [{port: 9111}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -58,10 +58,10 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 9103}]
+      ports: [{port: 9113}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 9101}]
+      ports: [{port: 9111}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -71,10 +71,10 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 9104}]
+      ports: [{port: 9114}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 9101}]
+      ports: [{port: 9111}]
 ---
 # Namespaces labelled dockyard=callers, such as that of an ingress controller, may reach the public ports.
 apiVersion: networking.k8s.io/v1

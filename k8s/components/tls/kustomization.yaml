@@ -1,6 +1,7 @@
 # Enables mutual TLS (mTLS) on the gRPC and admin ports. Each service needs a Secret, such as order-tls, with tls.crt,
 # tls.key and ca.crt, from cert-manager or `dockyard secrets create --tls` (see k8s/README.md). New connections use
-# renewed certificates without a restart.
+# renewed certificates without a restart. A certificate identifies a service by having its name, such as `order`, among
+# its DNS names.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -30,3 +30,15 @@ spec:
   egress:
     - to: [{ipBlock: {cidr: 0.0.0.0/0}}]
       ports: [{port: 443}]
+---
+# Every service fetches the identity provider's signing keys.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: to-issuer}
+spec:
+  podSelector:
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping]}]
+  policyTypes: [Egress]
+  egress:
+    - to: [{ipBlock: {cidr: 0.0.0.0/0}}]
+      ports: [{port: 443}]

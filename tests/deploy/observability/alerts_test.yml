@@ -114,3 +114,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, peer: payment}
             exp_annotations: {summary: the clocks of order and payment differ by 1m 0s}
+
+  - name: only lasting refusals on the internal port page
+    interval: 1m
+    input_series:
+      - series: 'dockyard_grpc_calls_total{service="payment", method="dockyard.v1.ParticipantService/Execute", code="UNAUTHENTICATED"}'
+        values: "0+60x20"
+      - series: 'dockyard_grpc_calls_total{service="shipping", method="dockyard.v1.ParticipantService/Execute", code="PERMISSION_DENIED"}'
+        values: "0x13 1x6"
+      - series: 'dockyard_grpc_calls_total{service="order", method="shop.v1.OrderService/PlaceOrder", code="UNAUTHENTICATED"}'
+        values: "0+60x20"
+    alert_rule_test:
+      - alertname: PeerCallsRefused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: page, service: payment}
+            exp_annotations: {summary: payment refuses the credentials of calls to its internal port}
