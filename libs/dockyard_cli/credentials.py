@@ -92,6 +92,11 @@ def environment_token() -> str:
     return token
 
 
+def environ_without_token() -> dict[str, str]:
+    """Return this process's environment without DOCKYARD_TOKEN, for a child process that runs the services' code."""
+    return {name: value for name, value in os.environ.items() if name != TOKEN_ENV}
+
+
 def bearer_headers(token: str) -> dict[str, str]:
     """Return the `authorization` header for a token, or no header if the token is empty."""
     return {"authorization": f"Bearer {token}"} if token else {}

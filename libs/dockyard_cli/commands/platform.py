@@ -133,7 +133,7 @@ async def _seed(platform: "LocalPlatform", options: "PlatformOptions", plugin: P
     if plugin.seed is None:
         return False
     if _services_with_issuer(options) and not environment_token():
-        _print_progress(f"skipping the sample data: with an identity provider, loading it needs {TOKEN_ENV}")
+        _print_progress(f"skipping the sample data: with an identity provider, loading it needs a token in {TOKEN_ENV}")
         return False
     _print_progress("loading the sample data")
     await plugin.seed(platform)

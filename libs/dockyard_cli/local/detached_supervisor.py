@@ -15,6 +15,7 @@ from pathlib import Path
 
 import msgspec
 
+from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -63,6 +64,7 @@ def launch_supervisor(
             stdout=subprocess.PIPE,
             stderr=log,
             cwd=home.path,
+            env=environ_without_token(),
             start_new_session=True,
         )
     assert process.stdin is not None and process.stdout is not None

@@ -5,7 +5,6 @@ cost of their imports. The child is `python -m dockyard_cli.local.migrate`, with
 """
 
 import asyncio
-import os
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.system import System, SystemFileError
 
@@ -44,7 +44,7 @@ async def migrate_all(
     """
     pipe = asyncio.subprocess.PIPE
     child = await asyncio.create_subprocess_exec(
-        sys.executable, "-P", "-m", __name__, stdin=pipe, stdout=pipe, stderr=pipe, env=dict(os.environ)
+        sys.executable, "-P", "-m", __name__, stdin=pipe, stdout=pipe, stderr=pipe, env=environ_without_token()
     )
     try:
         output, errors = await child.communicate(msgspec.json.encode(_Task(system, dict(urls), str(home or ""))))

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from dockyard_cli.client_tls import TLS_DIRECTORY_ENV
-from dockyard_cli.system import System
+from dockyard_cli.system import ServiceSpec, System
 
 POSTGRES_URL_ENV = "DOCKYARD_POSTGRES_URL"
 REDIS_URL_ENV = "DOCKYARD_REDIS_URL"
@@ -69,14 +69,12 @@ class PlatformOptions:
         system = System.find()
         # The local receiver accepts only gRPC.
         protocol = {} if collector else {"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "grpc"}
-        tls_directory = environ.get(TLS_DIRECTORY_ENV, "")
-        tls = {"tls_directory": str(Path(tls_directory).absolute())} if tls_directory else {}
         return cls(
             postgres_url=environ.get(POSTGRES_URL_ENV, ""),
             redis_url=environ.get(REDIS_URL_ENV, ""),
             otlp_endpoint=collector,
             store_traces=not collector,
-            environ={name: service.to_environ(tls) | protocol for name, service in system.services.items()},
+            environ={name: _tls_environ(service, environ) | protocol for name, service in system.services.items()},
             system=system,
         )
 
@@ -89,3 +87,14 @@ class PlatformOptions:
         """Return a copy in which a service has the given settings, such as `log_level="DEBUG"`."""
         variables = {**self.environ.get(service, {}), **self.system.services[service].to_environ(settings)}
         return replace(self, environ={**self.environ, service: variables})
+
+
+def _tls_environ(service: ServiceSpec, environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the setting that gives a service its own certificate, which identifies it to its peers.
+
+    The CLI's certificate is in `SECRETS/tools/tls`, and the service's in `SECRETS/SERVICE/tls`.
+    """
+    if not environ.get(TLS_DIRECTORY_ENV):
+        return {}
+    secrets = Path(environ[TLS_DIRECTORY_ENV]).resolve().parent.parent
+    return service.to_environ({"tls_directory": str(secrets / service.name / "tls")})

@@ -12,16 +12,18 @@ from tests import forked_module_runner
 from tests.integration.coordinator.trips import FakeParticipant, Trips
 from tests.integration.edge.servers import serve_http
 from tests.integration.local.test_platform_cli import clean_environ
+from tests.tokens import ISSUER
 
 COMMAND_TIMEOUT_SECONDS = 60
-AUDIT_ARGS = ("--operator", "olga", "--reason", "the bank was down")
+AUDIT_ARGS = ("--reason", "the bank was down")
 
 
 class TransactionCliRunner:
     """Test helper that runs the operator's `dockyard tx` commands in a subprocess, against one admin API."""
 
-    def __init__(self, url: str) -> None:
-        self._environ = clean_environ(DOCKYARD_ADMIN_URL=url, COLUMNS="200")
+    def __init__(self, url: str, token: str) -> None:
+        self.url = url
+        self._environ = clean_environ(DOCKYARD_ADMIN_URL=url, DOCKYARD_TOKEN=token, COLUMNS="200")
 
     async def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
         return await asyncio.to_thread(
@@ -56,7 +58,7 @@ class TransactionCliRunner:
 @pytest_asyncio.fixture
 async def cli(trips: Trips) -> AsyncIterator[TransactionCliRunner]:
     async with serve_http(trips.service.admin_app) as client:
-        yield TransactionCliRunner(str(client.base_url).rstrip("/"))
+        yield TransactionCliRunner(str(client.base_url).rstrip("/"), ISSUER.issue("olga", ["operator"]))
 
 
 async def test_operator_lists_and_resolves_parked_transactions(
@@ -87,7 +89,7 @@ async def test_rejected_action_prints_the_service_error(
     )
     assert "already-compensating" in await cli.run_failing(1, "compensate", t1, *AUDIT_ARGS)
     assert "not-found" in await cli.run_failing(1, "show", "trip_404")
-    assert "--reason" in await cli.run_failing(2, "retry", t1, "--operator", "olga")
+    assert "--reason" in await cli.run_failing(2, "retry", t1)
     assert "--evidence" in await cli.run_failing(2, "skip", t1, *AUDIT_ARGS)
     assert [item["action_type"] for item in (await trips.get("/actions"))["actions"]] == [
         "compensate",
@@ -123,6 +125,22 @@ async def test_bulk_action_reports_an_outcome_per_transaction(
     assert {item["error"].partition(":")[0] for item in summary["outcomes"]} == {"steps-outstanding"}
     unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "kind=unknown")
     assert unmatched["outcomes"] == []
+
+
+async def test_refused_token_is_explained_but_not_printed(
+    cli: TransactionCliRunner, trips: Trips, hotels: FakeParticipant
+) -> None:
+    t1 = await trips.park_compensating(hotels)
+    read_only = ISSUER.issue("rita", ["operator:read"])
+    assert (await TransactionCliRunner(cli.url, read_only).run_json("show", t1))["actions"] == []
+    for token, expected in (
+        ("", "(HTTP 401); to use another token, set DOCKYARD_TOKEN"),
+        (ISSUER.issue("olga", ["operator"], lifetime_seconds=-3600), "(HTTP 401); the command sent the token in"),
+        (read_only, "(HTTP 403); the command sent the token in DOCKYARD_TOKEN"),
+    ):
+        message = await TransactionCliRunner(cli.url, token).run_failing(1, "retry", t1, *AUDIT_ARGS)
+        assert expected in message and not (token and token in message)
+    assert (await trips.get("/actions"))["actions"] == []
 
 
 async def test_invalid_transaction_selection_is_a_usage_error(cli: TransactionCliRunner) -> None:

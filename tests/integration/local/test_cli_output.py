@@ -75,7 +75,7 @@ class CliHarness:
     def environ(self, width: int) -> dict[str, str]:
         columns = {} if width == PIPE else {"COLUMNS": str(width)}
         others = {name: value for name, value in clean_environ().items() if name != "COLUMNS"}
-        return {**others, **columns, "DOCKYARD_HOME": str(self.platform.home.path), "TERM": "xterm"}
+        return {**others, **columns, "DOCKYARD_HOME": str(self.platform.home.path), "TERM": "xterm", "LOGNAME": "olga"}
 
 
 def run_in_pty(arguments: list[str], variables: Mapping[str, str], width: int) -> str:
@@ -105,8 +105,7 @@ def cli(start_platform: PlatformFactory) -> Iterator[CliHarness]:
         platform.stop("payment")
         assert cli.run(f"order cancel {order_id} --wait 0", PIPE, "--reason", HOSTILE).code == 4
         cancellation = eventually(lambda: stalled_cancellation(cli, order_id))
-        args = ("--operator", "olga", "--reason", HOSTILE)
-        assert cli.run(f"tx compensate {cancellation}", PIPE, *args).code == 1
+        assert cli.run(f"tx compensate {cancellation}", PIPE, "--reason", HOSTILE).code == 1
         grpc = f"127.0.0.1:{platform.addresses['inventory'].grpc_port}"
         ids = {"order": order_id, "trace": trace_id, "tx": cancellation, "home": str(platform.home.path), "grpc": grpc}
         cli = CliHarness(platform, ids)
@@ -150,8 +149,9 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "logs order": ("{order}",),
     "logs {order}": ("{order}",),
     "call {grpc}": ("shop.inventory.v1.InventoryService/GetProduct",),
-    'call {grpc} shop.inventory.v1.InventoryService/GetProduct {{"sku":"lamp"}}': ('"sku": "lamp"',),
-    "up": ("{home}",),
+    'call {grpc} --scope staff shop.inventory.v1.InventoryService/GetProduct {{"sku":"lamp"}}': ('"sku": "lamp"',),
+    "token ada": ("eyJ",),
+    "up": ("{home}", "TOKEN=$(dockyard token NAME)"),
 }  # fmt: skip
 # The exit codes that differ from 0. `status` reports the stalled cancellation as a problem only after a while.
 EXIT_CODES = {
@@ -184,6 +184,22 @@ def test_output_fits_the_width_of_a_real_terminal(cli: CliHarness) -> None:
     assert 50 < max(map(len, output.splitlines())) <= 60
 
 
+def test_token_is_one_line_on_a_narrow_terminal(cli: CliHarness) -> None:
+    assert re.fullmatch(r"[\w.-]{200,}\n", cli.run("token ada", 60).out)
+
+
+def test_call_acts_as_the_chosen_user(cli: CliHarness) -> None:
+    get_order = 'call order shop.order.v1.OrderService/GetOrder {{"order_id":"{order}"}}'
+    assert cli.ids["order"] in cli.run(f"{get_order} --as ada").out
+    assert cli.run(f"{get_order} --as grace").err.startswith("NOT_FOUND")
+    assert "set DOCKYARD_TOKEN" in cli.run("call inventory shop.inventory.v1.InventoryService/GetProduct").err
+
+
+def test_url_of_the_platform_gets_a_development_token(cli: CliHarness) -> None:
+    url = cli.platform.admin_urls["order"].replace("127.0.0.1", "localhost")
+    assert cli.ids["tx"] in cli.run(f"tx list --url {url}").out
+
+
 def test_operator_text_is_displayed_escaped(cli: CliHarness) -> None:
     assert ESCAPED in cli.run("tx actions").out
     assert ESCAPED in cli.run("order history {order}").out
@@ -202,7 +218,8 @@ def test_operator_text_is_displayed_escaped(cli: CliHarness) -> None:
         ("audit --home {home}/nowhere", 1, "not-up"),
         ("status --home {home}/state.json", 3, "environment"),
         ("call {grpc} a.B/C", 1, "not-found"),
-        ("call {grpc} shop.inventory.v1.InventoryService/GetProduct", 1, "INVALID_ARGUMENT"),
+        ("call {grpc} --scope staff shop.inventory.v1.InventoryService/GetProduct", 1, "INVALID_ARGUMENT"),
+        ("call {grpc} shop.inventory.v1.InventoryService/GetProduct", 1, "PERMISSION_DENIED"),
     ],
 )
 def test_errors_are_printed_as_text_or_json(cli: CliHarness, command: str, exit_code: int, code: str) -> None:

@@ -18,15 +18,17 @@ from tests.integration.local.test_platform_cli import error_message, run_cli, ru
 MAIN = """
 from pathlib import Path
 
+from fastapi import Security
 from sqlalchemy import Column, Integer, MetaData, Table
 
 from dockyard import Service
+from dockyard.auth import authenticate
 
 notes = Table("notes", MetaData(), Column("id", Integer, primary_key=True))
 service = Service("notes", metadata=notes.metadata, migrations=Path(__file__).with_name("migrations"))
 
 
-@service.app.post("/notes/{number}")
+@service.app.post("/notes/{number}", dependencies=[Security(authenticate, scopes=["notes"])])
 async def add_note(number: int) -> None:
     async with service.transaction() as tx:
         await tx.session.execute(notes.insert().values(id=number))
@@ -80,7 +82,12 @@ def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[Not
     assert url != other_url
     assert first.run_json("audit")["violations"] == 0
 
-    httpx.post(f"{url}/notes/0").raise_for_status()
+    own, foreign = (
+        {"authorization": "Bearer " + system.run_json("token", "ada", "--scope", "notes")["access_token"]}
+        for system in systems
+    )
+    assert httpx.post(f"{url}/notes/0", headers=foreign).status_code == 401
+    httpx.post(f"{url}/notes/0", headers=own).raise_for_status()
     audited = run_cli("audit", "--json", **first.environ)
     assert (audited.returncode, json.loads(audited.stdout)["violation_details"]) == (
         1,
@@ -105,6 +112,15 @@ def test_error_in_a_services_code_is_reported_with_its_line(systems: list[NotesS
     message = system.run_failing(3, "up", "--detach", "--port-offset", str(private_port_offset()))
     assert message.startswith("notes cannot be imported: NameError")
     assert message.endswith(f"(in {system.main}, line 2)")
+
+
+def test_services_code_does_not_see_the_users_token(systems: list[NotesSystem]) -> None:
+    system = systems[0]
+    assert run_cli("migration", "create", "notes", "add notes", **system.environ).returncode == 0
+    system.main.write_text(f'{MAIN}\nimport os\nassert "DOCKYARD_TOKEN" not in os.environ\n')
+    system.environ["DOCKYARD_TOKEN"] = "secret"
+    system.run_json("up", "--detach", "--port-offset", str(private_port_offset()))
+    assert system.run_json("restart")["pids"].keys() == {"notes"}
 
 
 def test_commands_outside_a_system_say_what_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import secrets
 import signal
 import socket
@@ -142,6 +143,25 @@ def test_no_seed_leaves_the_catalogue_empty(home: Path) -> None:
     assert run_json("product", "list", "--home", str(home))["products"] == []
 
 
+def test_service_with_an_issuer_refuses_development_tokens(home: Path) -> None:
+    home_args, issuer = ("--home", str(home)), "inventory.auth_issuer=https://127.0.0.1:1"
+    up = run_cli("up", "--detach", "--port-offset", str(private_port_offset()), "--set", issuer, *home_args)
+    assert up.returncode == 0, up.stderr
+    assert "skipping the sample data" in up.stderr
+    assert "TOKEN=$(dockyard token NAME)" in up.stdout
+    assert "Tokens for inventory come from your identity provider" in up.stdout
+    assert run_json("order", "list", *home_args)["orders"] == []
+    assert re.search(r"HTTP (401|503)", error_message(run_cli("product", "list", *home_args), 1))
+
+
+def test_services_identify_each_other_with_mtls(home: Path, tmp_path: Path) -> None:
+    run_json("secrets", "create", str(tmp_path / "secrets"), "--tls")
+    environ = {"DOCKYARD_HOME": str(home), "DOCKYARD_TLS_DIRECTORY": str(tmp_path / "secrets" / "tools" / "tls")}
+    run_json("up", "--detach", "--port-offset", str(private_port_offset()), **environ)
+    assert run_json("order", "place", "lamp=1", "--wait", "60", **environ)["status"] == "confirmed"
+    assert run_json("dead-letters", "list", **environ) == {"messages": [], "unreachable": []}
+
+
 def test_ctrl_c_during_startup_leaves_no_process_behind(home: Path) -> None:
     with start_foreground(home, "--port-offset", str(private_port_offset())) as process:
         assert process.stderr is not None
@@ -236,7 +256,7 @@ def test_service_logs_include_all_replicas(home: Path) -> None:
 
 
 def test_cli_startup_imports_no_heavy_modules() -> None:
-    heavy = ["sqlalchemy", "grpc", "fastapi", "asyncpg", "redis", "opentelemetry", "alembic", "rich.table"]
+    heavy = ["sqlalchemy", "grpc", "fastapi", "asyncpg", "redis", "opentelemetry", "alembic", "rich.table", "joserfc"]
     code = "import dockyard_cli.cli, sys; dockyard_cli.cli.create_app(); print(*sys.modules)"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert not set(heavy) & set(result.stdout.split())

@@ -5,7 +5,6 @@ import json
 from collections.abc import AsyncIterator
 
 import asyncpg
-import grpc
 import httpx
 import pytest_asyncio
 
@@ -16,6 +15,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.integration.eventsourcing.trips import TripService, run_trips
 from tests.integration.local.test_platform_cli import clean_environ
+from tests.tokens import ISSUER, bearer, metadata
 
 COMMAND_TIMEOUT_SECONDS = 60
 
@@ -32,6 +32,7 @@ async def trips(make_database: DatabaseFactory) -> AsyncIterator[TripService]:
 @pytest_asyncio.fixture
 async def admin_api(trips: TripService) -> AsyncIterator[httpx.AsyncClient]:
     async with serve_http(trips.service.admin_app) as client:
+        client.headers.update(bearer("olga", "operator"))
         yield client
 
 
@@ -44,7 +45,7 @@ async def run_rebuild(admin_api: httpx.AsyncClient, *arguments: str) -> tuple[in
         "rebuild-projection",
         "trip_view",
         *arguments,
-        environ=clean_environ(DOCKYARD_ADMIN_URL=url),
+        environ=clean_environ(DOCKYARD_ADMIN_URL=url, DOCKYARD_TOKEN=ISSUER.issue("olga", ["operator"])),
         timeout_seconds=COMMAND_TIMEOUT_SECONDS,
     )
     return result.returncode, result.stdout, result.stderr
@@ -76,14 +77,11 @@ async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
 
 
 async def test_rebuild_is_available_over_grpc(trips: TripService) -> None:
-    server, _ = trips.service._create_grpc_server(admin=True)
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+    operator = metadata("olga", "operator")
+    async with trips.grpc("admin") as channel:
         stub = projections_pb2_grpc.ProjectionServiceStub(channel)
         request = projections_pb2.RebuildProjectionRequest(name="counts", idempotency_key="a-run")
-        while not (await stub.RebuildProjection(request)).is_done:
+        while not (await stub.RebuildProjection(request, metadata=operator)).is_done:
             pass
-        listed = await stub.ListProjections(projections_pb2.ListProjectionsRequest())
-    await server.stop(0)
+        listed = await stub.ListProjections(projections_pb2.ListProjectionsRequest(), metadata=operator)
     assert [(item.name, item.position) for item in listed.projections] == [("trip_view", 0), ("counts", 1)]

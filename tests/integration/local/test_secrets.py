@@ -1,10 +1,12 @@
 """Tests of generating a deployment's secrets, and of creating the databases and roles that use them."""
 
 import asyncio
+import json
 import re
 import stat
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 from threading import Barrier
 from urllib.parse import quote, urlsplit
@@ -20,7 +22,7 @@ from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
 from shop.audit.runner import audit_databases
-from tests.integration.local.test_platform_cli import error_message, run_cli
+from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
 from tests.shop_system import SERVICES, SHOP, migrations_of
 from tests.temp_databases import RUN_ID, TempDatabaseManager
 
@@ -69,6 +71,51 @@ def test_secrets_are_generated_once_in_a_private_directory(tmp_path: Path) -> No
 
     assert secrets.generate(servers) == []
     assert {path: path.read_text() for path in created} == before
+
+
+def read_peer_secrets(directory: Path) -> dict[str, dict[str, str]]:
+    return {path.parent.name: json.loads(path.read_text()) for path in directory.glob("*/peer_secrets")}
+
+
+def test_added_service_gets_a_peer_secret_and_the_others_are_kept(tmp_path: Path) -> None:
+    SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
+    before = read_peer_secrets(tmp_path)
+    assert before["payment"] == {"order": before["order"]["payment"]}
+    returns = replace(SHOP.services["order"], name="returns", peers=("payment",))
+
+    SecretsDirectory(tmp_path, replace(SHOP, services={**SHOP.services, "returns": returns})).generate(SERVERS)
+
+    after = read_peer_secrets(tmp_path)
+    secret = after["returns"]["payment"]
+    assert after == {**before, "payment": {**before["payment"], "returns": secret}, "returns": {"payment": secret}}
+    assert secret not in before["order"].values()
+
+
+def test_deleted_peer_secrets_are_restored_from_the_peers(tmp_path: Path) -> None:
+    SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
+    before = read_peer_secrets(tmp_path)
+    for name in ("order", "payment"):
+        (tmp_path / name / "peer_secrets").unlink()
+        assert SecretsDirectory(tmp_path, SHOP).generate(SERVERS) == [tmp_path / name / "peer_secrets"]
+        assert read_peer_secrets(tmp_path) == before
+
+
+def test_development_key_is_created_only_on_request_and_only_the_cli_can_sign(tmp_path: Path) -> None:
+    target = tmp_path / "tools" / "target.json"
+    run_json("secrets", "create", str(tmp_path))
+    urls = target_database_urls(tmp_path)
+    assert [*tmp_path.glob("*/auth_development_key")] == []
+    assert "set DOCKYARD_TOKEN" in error_message(run_cli("token", "ada", "--target", str(target)), 3)
+
+    run_json("secrets", "create", str(tmp_path), "--development-key")
+
+    issuer = RemoteDeployment.from_file(target).issuer
+    for service in SERVICES:
+        assert (tmp_path / service.name / "auth_development_key").read_text() == issuer.public_key
+    key_line = issuer.private_key.splitlines()[1]
+    assert [path for path in tmp_path.glob("*/*") if key_line in path.read_text()] == [target]
+    assert target_database_urls(tmp_path) == urls
+    assert run_json("secrets", "create", str(tmp_path), "--development-key")["created"] == []
 
 
 def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
@@ -120,7 +167,9 @@ def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
     assert (tmp_path / "redis" / "redis.conf").read_text() == f"requirepass {password}\n"
 
 
-@pytest.mark.parametrize("name", ["redis/redis.conf", "order/database_url", "payment/card_private_keys"])
+@pytest.mark.parametrize(
+    "name", ["redis/redis.conf", "order/database_url", "payment/card_private_keys", "order/peer_secrets"]
+)
 @pytest.mark.parametrize("content", [b"", b"\xff"])
 def test_empty_or_binary_secret_file_is_reported(tmp_path: Path, name: str, content: bytes) -> None:
     secrets, servers = SecretsDirectory(tmp_path, SHOP), SERVERS

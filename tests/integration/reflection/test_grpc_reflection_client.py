@@ -16,6 +16,7 @@ from dockyard_cli.grpc_reflection_client import GrpcCallError, ReflectionClient
 from dockyard_cli.local.ports import free_port
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import closed_port
+from tests.tokens import allow_all
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
@@ -40,7 +41,9 @@ class FakeInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
 async def run_server() -> AsyncIterator[str]:
     servicer = FakeInventoryServicer()  # type: ignore[abstract]  # the other methods return UNIMPLEMENTED
     server, set_serving = create_server(
-        [SERVICE], lambda grpc_server: inventory_pb2_grpc.add_InventoryServiceServicer_to_server(servicer, grpc_server)
+        [SERVICE],
+        lambda grpc_server: inventory_pb2_grpc.add_InventoryServiceServicer_to_server(servicer, grpc_server),
+        allow_all,
     )
     address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     await server.start()

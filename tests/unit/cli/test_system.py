@@ -52,12 +52,17 @@ def test_file_is_found_from_a_subdirectory_and_has_defaults(tmp_path: Path) -> N
 def test_participant_gets_the_address_of_its_coordinator(tmp_path: Path) -> None:
     system = load(tmp_path, TRAVEL)
     assert peers_of(system, "trips") == {
-        "hotels": "127.0.0.1:9203",
+        "hotels": "127.0.0.1:9213",
         "maps": "http://127.0.0.1:8202",
         "visas": "https://visas.example",
     }
-    assert peers_of(system, "hotels") == {"trips": "127.0.0.1:9201"}
+    assert peers_of(system, "hotels") == {"trips": "127.0.0.1:9211"}
     assert peers_of(system, "maps") == {}
+
+
+def test_default_ports_avoid_the_internal_ports_of_other_services(tmp_path: Path) -> None:
+    system = load(tmp_path, "".join(f"[services.s{number}]\n" for number in range(25)))
+    assert len({port for service in system.services.values() for port in service.ports}) == 25 * 5
 
 
 def test_callers_come_first_and_a_cycle_is_one_group(tmp_path: Path) -> None:

@@ -11,10 +11,11 @@ from dockyard.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncr
 from dockyard_cli.cli import create_app
 from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.preflight import with_credentials
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS
-from dockyard_cli.local.process_specs import POSTGRES_PORT, REDIS_PORT, service_spec
-from dockyard_cli.local.service_config import PORT_OFFSET_STEP, check_no_overrides, service_environ
-from dockyard_cli.local.state import PersistentPortsAndSecrets
+from dockyard_cli.local.process_specs import POSTGRES_PORT, REDIS_PORT, inherited_environ, service_spec
+from dockyard_cli.local.service_config import PORT_OFFSET_STEP, check_no_overrides, process_environ, service_environ
+from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
 from shop.service_names import SERVICE_NAMES
 from tests.fakes.manual_clock import ManualClock
 from tests.shop_system import SERVICES, SHOP
@@ -41,23 +42,25 @@ def test_order_service_gets_its_peer_addresses() -> None:
         "DOCKYARD_ORDER_GRPC_PORT": "9201",
         "DOCKYARD_ORDER_ADMIN_HTTP_PORT": "8221",
         "DOCKYARD_ORDER_ADMIN_GRPC_PORT": "9221",
+        "DOCKYARD_ORDER_INTERNAL_GRPC_PORT": "9211",
         "DOCKYARD_ORDER_PEERS": json.dumps(
-            {"inventory": "127.0.0.1:9203", "payment": "127.0.0.1:9202", "shipping": "127.0.0.1:9204"}
+            {"inventory": "127.0.0.1:9213", "payment": "127.0.0.1:9212", "shipping": "127.0.0.1:9214"}
         ),
         "DOCKYARD_ORDER_CARD_PUBLIC_KEY": "public",
     }
 
 
 def test_replicas_have_own_ports_and_clients_get_all_addresses() -> None:
-    persistent = replace(PERSISTENT, replica_ports={"payment-2": [30_001, 30_002, 30_003, 30_004]})
+    persistent = replace(PERSISTENT, replica_ports={"payment-2": [30_001, 30_002, 30_003, 30_004, 30_005]})
     order = service_environ("order", SHOP, DATABASE, REDIS, "", persistent)
-    assert json.loads(order["DOCKYARD_ORDER_PEERS"])["payment"] == "ipv4:127.0.0.1:9102,127.0.0.1:30003"
+    assert json.loads(order["DOCKYARD_ORDER_PEERS"])["payment"] == "ipv4:127.0.0.1:9112,127.0.0.1:30005"
     first, second = (service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in ("payment", "payment-2"))
     assert {name: value for name, value in second.items() if first[name] != value} == {
         "DOCKYARD_PAYMENT_HTTP_PORT": "30001",
         "DOCKYARD_PAYMENT_ADMIN_HTTP_PORT": "30002",
         "DOCKYARD_PAYMENT_GRPC_PORT": "30003",
         "DOCKYARD_PAYMENT_ADMIN_GRPC_PORT": "30004",
+        "DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT": "30005",
     }
 
 
@@ -65,6 +68,42 @@ def test_only_payment_gets_the_private_card_key() -> None:
     environ = {name: service_environ(name, SHOP, DATABASE, REDIS, "", PERSISTENT) for name in SERVICE_NAMES}
     assert environ["payment"]["DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS"] == "private"
     assert [name for name, values in environ.items() if "private" in values.values()] == ["payment"]
+
+
+def test_each_pair_of_peers_shares_its_own_secret() -> None:
+    persistent = with_credentials(PERSISTENT, SHOP)
+    environ = {name: service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in SERVICE_NAMES}
+    secrets = json.loads(environ["order"]["DOCKYARD_ORDER_PEER_SECRETS"])
+    assert len(set(secrets.values())) == 3
+    for name in ("inventory", "payment", "shipping"):
+        assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_PEER_SECRETS"]) == {"order": secrets[name]}
+        assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_CALLERS"]) == ["order"]
+    assert "DOCKYARD_ORDER_CALLERS" not in environ["order"]
+    assert with_credentials(persistent, SHOP) == persistent
+
+
+@pytest.mark.parametrize("variable", ["DOCKYARD_ORDER_AUTH_ISSUER", "DOCKYARD_ORDER_AUTH_ISSUER_FILE"])
+@pytest.mark.parametrize("source", ["--set", "environment", "dockyard.toml"])
+def test_only_services_without_an_issuer_get_the_development_key(
+    monkeypatch: pytest.MonkeyPatch, source: str, variable: str
+) -> None:
+    issuer, system = {variable: "https://login.example"}, SHOP
+    if source == "environment":
+        monkeypatch.setenv(variable, issuer[variable])
+    elif source == "dockyard.toml":
+        system = replace(SHOP, services={**SHOP.services, "order": replace(SHOP.services["order"], environ=issuer)})
+    persistent = with_credentials(PERSISTENT, system)
+    state = RecordedPlatformState(
+        system=system, persistent=persistent, database_urls=dict.fromkeys(SERVICE_NAMES, DATABASE)
+    )
+    order = process_environ("order", state, issuer if source == "--set" else {})
+    assert "DOCKYARD_ORDER_AUTH_DEVELOPMENT_KEY" not in order
+    key = process_environ("payment", state)["DOCKYARD_PAYMENT_AUTH_DEVELOPMENT_KEY"]
+    assert key.startswith("-----BEGIN PUBLIC KEY-----")
+
+
+def test_services_do_not_inherit_the_users_token() -> None:
+    assert inherited_environ({"DOCKYARD_TOKEN": "secret", "LANG": "C"}).keys() == {"LANG", "no_proxy"}
 
 
 def test_psp_gets_no_grpc_or_redis_settings() -> None:
