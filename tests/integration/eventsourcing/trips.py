@@ -11,7 +11,7 @@ from sqlalchemy import ForeignKey
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from dockyard import Aggregate, ConflictError, RecordedEvent, Service, ServiceSettings, event
+from dockyard import Aggregate, ConflictError, RecordedEvent, Service, ServiceContext, ServiceSettings, event
 from tests.tokens import AUTH_SETTINGS
 
 
@@ -108,6 +108,8 @@ async def trip_view(session: AsyncSession, event: RecordedEvent) -> None:
 class TripService:
     """One replica of the test service. Its `counts` projection fails on the event types in `failing_types`."""
 
+    context: ServiceContext
+
     def __init__(self, url: str) -> None:
         self.url = url
         self.failing_types: set[str] = set()
@@ -156,6 +158,7 @@ async def run_trips(url: str, *, background_tasks: bool = True) -> AsyncIterator
     trips = TripService(url)
     settings = ServiceSettings(database_url=url, http_port=1, admin_http_port=1, **AUTH_SETTINGS)
     async with trips.service.running(settings, background_tasks=background_tasks) as context:
+        trips.context = context
         async with context.database.engine.begin() as connection:
             await connection.run_sync(Base.metadata.create_all)
         yield trips

@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncIterator
 
 import asyncpg
+import grpc
 import httpx
 import pytest_asyncio
 
@@ -78,10 +79,14 @@ async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
 
 async def test_rebuild_is_available_over_grpc(trips: TripService) -> None:
     operator = metadata("olga", "operator")
-    async with trips.grpc("admin") as channel:
+    server, _ = trips.context.get(trips.service._create_grpc_apis).create_client_server(admin=True)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
         stub = projections_pb2_grpc.ProjectionServiceStub(channel)
         request = projections_pb2.RebuildProjectionRequest(name="counts", idempotency_key="a-run")
         while not (await stub.RebuildProjection(request, metadata=operator)).is_done:
             pass
         listed = await stub.ListProjections(projections_pb2.ListProjectionsRequest(), metadata=operator)
+    await server.stop(0)
     assert [(item.name, item.position) for item in listed.projections] == [("trip_view", 0), ("counts", 1)]

@@ -25,6 +25,7 @@ from shop.audit.runner import audit_databases
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
 from tests.shop_system import SERVICES, SHOP, migrations_of
 from tests.temp_databases import RUN_ID, TempDatabaseManager
+from tests.tokens import ISSUER
 
 # Contains URL delimiters, quotes and an SQL injection attempt.
 PASSWORD = "it's \"100 %\" safe'; DROP ROLE postgres; --/@:"
@@ -209,7 +210,7 @@ def test_invalid_target_fails_without_a_traceback(
     if target is None:
         path.symlink_to(path)
     else:
-        path.write_text(target)
+        path.write_text(json.dumps({**json.loads(target), "development_key": ISSUER.private_key}))
     result = run_cli(*command.split(), "--target", str(path))
     assert result.returncode in {1, 3}
     assert re.search(expected, result.stderr) and "Traceback" not in result.stderr, result.stderr
