@@ -1,0 +1,33 @@
+"""Fixtures for the tests of token verification."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from tests.conftest import DatabaseFactory
+from tests.fakes.manual_clock import ManualClock
+from tests.integration.auth.issuer import Issuer, trusting
+from tests.running_service import RunningService
+
+
+@pytest.fixture
+def clock() -> ManualClock:
+    return ManualClock()
+
+
+@pytest.fixture
+async def database_url(shared_database: DatabaseFactory) -> str:
+    return await shared_database("quay", None)
+
+
+@pytest.fixture
+async def issuer(clock: ManualClock) -> AsyncIterator[Issuer]:
+    issuer = Issuer(clock)
+    async with issuer.serving():
+        yield issuer
+
+
+@pytest.fixture
+async def quay(issuer: Issuer, database_url: str, clock: ManualClock) -> AsyncIterator[RunningService]:
+    async with trusting(issuer.url, database_url, clock=clock) as running:
+        yield running
