@@ -16,8 +16,8 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture
-async def database_url(shared_database: DatabaseFactory) -> str:
-    return await shared_database("quay", None)
+async def database_url(make_database: DatabaseFactory) -> str:
+    return await make_database("quay", seed_sql=("SELECT 1",))
 
 
 @pytest.fixture
