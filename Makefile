@@ -176,6 +176,10 @@ test-clients: $(STAMP) ## Generate and test Go and TypeScript clients; needs tho
 test-drills: $(STAMP) ## Run a short version of every drill, with its control group
 	$(BIN)/python -m pytest tests/e2e/drill_checks.py $(ARGS)
 
+.PHONY: test-keycloak
+test-keycloak: $(STAMP) ## Test the shop with tokens from a real Keycloak, including a key rotation; needs Java and Maven
+	$(BIN)/python -m pytest -rs tests/e2e/access/keycloak_checks.py $(ARGS)
+
 .PHONY: test-observability
 test-observability: $(STAMP) ## Test tracing, dashboards and alerts with Jaeger and Prometheus; needs Go and Prometheus
 	$(BIN)/python -m pytest tests/deploy/observability/stack_checks.py $(ARGS)

@@ -34,13 +34,17 @@ def listening_probe(port: int) -> Callable[[], bool]:
 
 @contextmanager
 def run_process(
-    command: Sequence[str | Path], log: Path, is_ready: Callable[[], bool], environ: Mapping[str, str] | None = None
+    command: Sequence[str | Path],
+    log: Path,
+    is_ready: Callable[[], bool],
+    environ: Mapping[str, str] | None = None,
+    timeout_seconds: float = START_TIMEOUT_SECONDS,
 ) -> Iterator[None]:
     """Start a program, wait until it is ready, and terminate it when the `with` block ends."""
     with log.open("wb") as output:
         process = subprocess.Popen(command, env={**os.environ, **(environ or {})}, stdout=output, stderr=output)
     try:
-        wait_ready(process, is_ready, str(command[0]), log, timeout_seconds=START_TIMEOUT_SECONDS)
+        wait_ready(process, is_ready, str(command[0]), log, timeout_seconds=timeout_seconds)
         yield
     finally:
         process.terminate()

@@ -76,7 +76,9 @@ class Issuer:
 @asynccontextmanager
 async def trusting(issuer_url: str, database_url: str, **options: Any) -> AsyncIterator[RunningService]:
     """Run the service with an issuer instead of the development key."""
-    async with run_service(service, database_url, auth_issuer=issuer_url, auth_development_key="", **options) as running:
+    async with run_service(
+        service, database_url, auth_issuer=issuer_url, auth_development_key="", **options
+    ) as running:
         yield running
 
 

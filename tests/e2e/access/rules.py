@@ -1,0 +1,149 @@
+"""Who may call each of the shop's routes and gRPC methods. This table is independent of the services' declarations."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Rule:
+    """The callers that are allowed.
+
+    Attributes:
+        kind: "anyone", "user" (with `scope`, if it is set), "owner" (or a user with `scope`), "api key" or "service".
+        scope: The scope of the users.
+        services: The services that are allowed on the internal port.
+    """
+
+    kind: str
+    scope: str = ""
+    services: tuple[str, ...] = ()
+
+
+def _allow(rule: Rule, *operations: str) -> dict[str, Rule]:
+    return dict.fromkeys(operations, rule)
+
+
+def _methods(service: str, names: str) -> list[str]:
+    return [f"{service}/{name}" for name in names.split()]
+
+
+ANYONE, OPERATOR, READER = Rule("anyone"), Rule("user", "operator"), Rule("user", "operator:read")
+NO_SERVICE, FROM_ORDER = Rule("service"), Rule("service", services=("order",))
+
+_HEALTH = _allow(ANYONE, "GET /healthz", "GET /readyz")
+_GRPC_TOOLS = _allow(
+    ANYONE,
+    *_methods("grpc.health.v1.Health", "Check Watch"),
+    *(f"grpc.reflection.{version}.ServerReflection/ServerReflectionInfo" for version in ("v1", "v1alpha")),
+)
+_ADMIN = {
+    **_HEALTH,
+    "GET /metrics": ANYONE,
+    **_allow(READER, "GET /v1/messages", "GET /v1/messages/actions"),
+    **_allow(OPERATOR, "POST /v1/messages/{message_id}/retry", "POST /v1/messages/{message_id}/skip"),
+}
+_ADMIN_GRPC = {
+    **_GRPC_TOOLS,
+    **_allow(READER, *_methods("dockyard.v1.MessageService", "ListMessages ListMessageActions")),
+    **_allow(OPERATOR, *_methods("dockyard.v1.MessageService", "RetryMessage SkipMessage")),
+}
+_PARTICIPANT = {**_HEALTH, "GET /v1/transactions/{transaction_id}/trail": READER}
+_PARTICIPANT_INTERNAL = {
+    **_GRPC_TOOLS,
+    **_allow(FROM_ORDER, *_methods("dockyard.v1.ParticipantService", "Execute ExecuteBatch GetTrail")),
+}
+
+_OWN_ORDER, _OWN_ACCOUNT = Rule("owner", "staff:orders"), Rule("owner", "staff:payments")
+_CATALOGUE, _PAYMENTS = Rule("user", "staff:catalogue"), Rule("user", "staff:payments")
+_CARRIERS, _DISPATCH = Rule("user", "staff:carriers"), Rule("user", "staff:dispatch")
+_ORDERS, _TRANSACTIONS = "shop.order.v1.OrderService", "dockyard.v1.TransactionService"
+_INVENTORY, _PAYMENT = "shop.inventory.v1.InventoryService", "shop.payment.v1.PaymentService"
+_SHIPPING = "shop.shipping.v1.ShippingService"
+_STOCK_METHODS = _methods(_INVENTORY, "CreateProducts GetProduct ListProducts ReceiveStock DeductStock Restock")
+
+# The rules by service, listener and operation.
+RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
+    ("order", "HTTP"): {
+        **_HEALTH,
+        "GET /v1/products/{sku}": ANYONE,
+        **_allow(Rule("user"), "POST /v1/orders", "GET /v1/orders"),
+        **_allow(_OWN_ORDER, *(f"GET /v1/orders/{{order_id}}{part}" for part in ("", "/history", "/timeline"))),
+        "POST /v1/orders/{order_id}/cancel": _OWN_ORDER,
+    },
+    ("order", "gRPC"): {
+        **_GRPC_TOOLS,
+        "shop.order.v1.ProductService/GetProduct": ANYONE,
+        **_allow(Rule("user"), *_methods(_ORDERS, "PlaceOrder ListOrders")),
+        **_allow(_OWN_ORDER, *_methods(_ORDERS, "GetOrder GetOrderHistory GetOrderTimeline CancelOrder")),
+    },
+    ("order", "admin HTTP"): {
+        **_ADMIN,
+        **_allow(READER, "GET /v1/projections", "GET /v1/transactions", "GET /v1/transactions/actions"),
+        **_allow(READER, "GET /v1/transactions/{transaction_id}", "GET /v1/transactions/{transaction_id}/timeline"),
+        "POST /v1/projections/{name}/rebuild": OPERATOR,
+        **{
+            f"POST /v1/transactions/{{transaction_id}}/{act}": OPERATOR
+            for act in ("retry", "skip", "compensate", "close")
+        },
+    },
+    ("order", "admin gRPC"): {
+        **_ADMIN_GRPC,
+        "dockyard.v1.ProjectionService/ListProjections": READER,
+        "dockyard.v1.ProjectionService/RebuildProjection": OPERATOR,
+        **_allow(READER, *_methods(_TRANSACTIONS, "ListTransactions GetTransaction GetTimeline ListOperatorActions")),
+        **_allow(
+            OPERATOR, *_methods(_TRANSACTIONS, "RetryTransaction SkipStep CompensateTransaction CloseTransaction")
+        ),
+    },
+    ("order", "internal gRPC"): {
+        **_GRPC_TOOLS,
+        **_allow(
+            Rule("service", services=("inventory", "payment", "shipping")),
+            *_methods("dockyard.v1.CoordinatorService", "Resolve ListEnded"),
+        ),
+    },
+    ("inventory", "HTTP"): {
+        **_PARTICIPANT,
+        **_allow(_CATALOGUE, "GET /v1/products", "GET /v1/products/{sku}", "POST /v1/products"),
+        **_allow(_CATALOGUE, "POST /v1/products/{sku}/receipts", "POST /v1/deductions"),
+        "POST /v1/deductions/{transaction_id}/restock": _CATALOGUE,
+    },
+    ("inventory", "gRPC"): {**_GRPC_TOOLS, **_allow(_CATALOGUE, *_STOCK_METHODS)},
+    ("inventory", "internal gRPC"): {
+        **_PARTICIPANT_INTERNAL,
+        **_allow(NO_SERVICE, *_STOCK_METHODS),
+        f"{_INVENTORY}/ListProducts": FROM_ORDER,
+    },
+    ("payment", "HTTP"): {
+        **_PARTICIPANT,
+        **_allow(_OWN_ACCOUNT, "GET /v1/accounts/{account_id}", "GET /v1/accounts/{account_id}/postings"),
+        **_allow(_PAYMENTS, "POST /v1/accounts", "POST /v1/payments", "GET /v1/payments/{payment_id}"),
+        "POST /v1/transactions/{transaction_id}/refund": _PAYMENTS,
+    },
+    ("payment", "gRPC"): {
+        **_GRPC_TOOLS,
+        **_allow(_OWN_ACCOUNT, *_methods(_PAYMENT, "GetAccount ListPostings")),
+        **_allow(_PAYMENTS, *_methods(_PAYMENT, "OpenAccount GetPayment Charge Refund")),
+    },
+    ("payment", "internal gRPC"): _PARTICIPANT_INTERNAL,
+    ("shipping", "HTTP"): {
+        **_PARTICIPANT,
+        **_allow(_CARRIERS, "GET /v1/carriers", "POST /v1/carriers"),
+        **_allow(_DISPATCH, "POST /v1/shipments", "GET /v1/shipments/{shipment_id}"),
+        **_allow(_DISPATCH, "POST /v1/shipments/{shipment_id}/dispatch", "POST /v1/bookings/{transaction_id}/cancel"),
+        "GET /v1/transactions/{transaction_id}/shipment": _DISPATCH,
+    },
+    ("shipping", "gRPC"): {
+        **_GRPC_TOOLS,
+        **_allow(_CARRIERS, *_methods(_SHIPPING, "CreateCarrier ListCarriers")),
+        **_allow(_DISPATCH, *_methods(_SHIPPING, "GetShipment BookShipment CancelBooking DispatchShipment")),
+    },
+    ("shipping", "internal gRPC"): _PARTICIPANT_INTERNAL,
+    ("psp", "HTTP"): {
+        **_HEALTH,
+        **_allow(Rule("api key"), "GET /v1/charges", "POST /v1/charges", "POST /v1/voids"),
+        **{f"POST /v1/charges/{{charge_id}}/{act}": Rule("api key") for act in ("refunds", "captures", "voids")},
+    },
+    **{(name, "admin HTTP"): _ADMIN for name in ("inventory", "payment", "shipping", "psp")},
+    **{(name, "admin gRPC"): _ADMIN_GRPC for name in ("inventory", "payment", "shipping")},
+}

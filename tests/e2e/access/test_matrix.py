@@ -1,0 +1,123 @@
+"""The authorisation matrix: every operation of the running services, called with every kind of credential."""
+
+import base64
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+import pytest
+
+from dockyard.auth import DevelopmentIssuer
+from dockyard_cli.local.platform import LocalPlatform
+from shop.service_names import SERVICE_NAMES
+from tests.e2e.access.listeners import discover_methods, discover_routes
+from tests.e2e.access.rules import RULES, Rule
+from tests.e2e.platform_client import PlatformClient, psp_headers
+from tests.e2e.trace_collector import LocalTraceCollector
+
+OWNER = "ada"
+SCOPES = sorted({"staff", *(rule.scope for rules in RULES.values() for rule in rules.values())} - {""})
+ALL_SCOPES = ("staff", "operator")
+
+
+@dataclass(frozen=True)
+class Credential:
+    """The headers of one kind of caller, and what a service should learn from them."""
+
+    headers: Mapping[str, str] = field(default_factory=dict)
+    subject: str = ""
+    scope: str = ""
+    service: str = ""
+    is_api_key: bool = False
+
+
+def bearer(token: str) -> dict[str, str]:
+    return {"authorization": f"Bearer {token}"}
+
+
+def list_credentials(platform: LocalPlatform, callee: str) -> Iterator[tuple[str, Credential]]:
+    issue = platform.issuer.issue
+    unsigned_header = base64.urlsafe_b64encode(b'{"alg":"none","typ":"at+jwt"}').decode().rstrip("=")
+    header, payload, _ = issue(OWNER, ALL_SCOPES).split(".")
+    other_token = DevelopmentIssuer().issue(OWNER, ALL_SCOPES)
+    yield "no token", Credential()
+    yield "expired", Credential(bearer(issue(OWNER, ALL_SCOPES, lifetime_seconds=-3600)))
+    yield "wrong audience", Credential(bearer(issue(OWNER, ALL_SCOPES, claims={"aud": "other"})))
+    yield "alg none", Credential(bearer(f"{unsigned_header}.{payload}."))
+    yield "another key", Credential(bearer(other_token))
+    yield "another key with our key id", Credential(bearer(f"{header}.{payload}.{other_token.split('.')[2]}"))
+    yield "API key", Credential(psp_headers(platform), is_api_key=True)
+    for subject in (OWNER, "mallory", "order"):
+        yield f"customer {subject}", Credential(bearer(issue(subject)), subject)
+    for scope in SCOPES:
+        yield f"scope {scope}", Credential(bearer(issue("grace", [scope])), "grace", scope)
+    for caller, secrets in platform.state.persistent.peer_secrets.items():
+        for peer, secret in secrets.items():
+            yield f"{caller} with its secret for {peer}", Credential(bearer(secret), service=caller * (peer == callee))
+
+
+def expected_refusal(rule: Rule, credential: Credential, listener: str) -> int | None:
+    """Return the status with which a call must be refused, or None if it is allowed."""
+    if rule.kind == "anyone":
+        return None
+    if rule.kind == "api key":
+        return None if credential.is_api_key else 401
+    if listener == "internal gRPC":
+        return 401 if not credential.service else None if credential.service in rule.services else 403
+    if not credential.subject:
+        return 401
+    if not rule.scope or credential.scope in {rule.scope, rule.scope.partition(":")[0]}:
+        return None
+    return 403 if rule.kind == "user" else None if credential.subject == OWNER else 404
+
+
+@pytest.fixture(scope="module")
+def ids(shop: PlatformClient) -> dict[str, str]:
+    return {"order_id": shop.place(customer=OWNER).json()["order_id"], "account_id": OWNER}
+
+
+def test_every_listener_has_rules(platform: LocalPlatform) -> None:
+    listeners = {label for service in platform.services.values() for label in service.ports.values()}
+
+    assert listeners == {" ".join(key) for key in RULES}
+
+
+@pytest.mark.parametrize(("service", "listener"), RULES)
+def test_every_operation_allows_exactly_its_callers(
+    platform: LocalPlatform, ids: Mapping[str, str], service: str, listener: str
+) -> None:
+    ports = {label: port for port, label in platform.services[service].ports.items()}
+    discover = discover_routes if listener.endswith("HTTP") else discover_methods
+    rules, credentials, wrong_cells = RULES[service, listener], dict(list_credentials(platform, service)), []
+
+    with discover(ports[f"{service} {listener}"], ids) as operations:
+        assert operations.keys() == rules.keys(), "add each new operation to tests/e2e/access/rules.py"
+        for operation, send in operations.items():
+            rule = rules[operation]
+            # Most requests name a missing resource or have no body. Only those for an owner's resource must succeed.
+            allowed = {200, 201, 202} if rule.kind in {"owner", "anyone"} else {200, 201, 400, 404, 409, 422, 429}
+            for name, credential in credentials.items():
+                refusal, status = expected_refusal(rule, credential, listener), send(credential.headers)
+                if status not in ({refusal} if refusal else allowed):
+                    wrong_cells.append(f"{operation} as {name}: {status} instead of {refusal or 'allowed'}")
+
+    assert wrong_cells == []
+
+
+def test_no_credential_appears_in_logs_or_traces(
+    platform: LocalPlatform, shop: PlatformClient, collector: LocalTraceCollector
+) -> None:
+    """This runs last, so it also covers the matrix."""
+    shop.place(customer="eve").raise_for_status()
+    shop.get("order", "/v1/orders", authorization="Bearer eyJunreadable")
+    for name in ("order", *(name for name in SERVICE_NAMES if name != "order")):
+        platform.stop(name)  # A service exports its remaining spans at shutdown.
+    texts = [log.read_text(errors="replace") for log in platform.home.logs.iterdir()]
+    spans = str([*collector.requests.search(b"")])
+    peer_secrets = [
+        secret for secrets in platform.state.persistent.peer_secrets.values() for secret in secrets.values()
+    ]
+
+    assert "invalid-token" in spans
+    # In base64, a token's header and payload begin with `{"typ`, `{"alg` or `{"iss`.
+    for secret in ("eyJ0eXA", "eyJhbGc", "eyJpc3M", "eyJunreadable", *peer_secrets, *psp_headers(platform).values()):
+        assert not any(secret in text for text in (*texts, spans))
