@@ -42,12 +42,13 @@ async def test_concurrent_requests_share_one_fetch_that_outlives_its_first_calle
     quay: RunningService, issuer: Issuer
 ) -> None:
     issuer.may_respond.clear()
-    first, *others = (asyncio.create_task(call(quay, issuer.sign())) for _ in range(20))
-    await fetched(issuer, 1)
-    first.cancel()
-    issuer.may_respond.set()
+    async with asyncio.TaskGroup() as group:
+        first, *others = (group.create_task(call(quay, issuer.sign())) for _ in range(20))
+        await fetched(issuer, 1)
+        first.cancel()
+        issuer.may_respond.set()
 
-    assert await asyncio.gather(*others) == [["ada"]] * 19
+    assert [task.result() for task in others] == [["ada"]] * 19
     assert issuer.fetches == 1
 
 
@@ -55,15 +56,16 @@ async def test_slow_fetch_from_before_the_publication_is_repeated(
     quay: RunningService, issuer: Issuer, clock: ManualClock
 ) -> None:
     issuer.may_respond.clear()
-    old = asyncio.create_task(call(quay, issuer.sign()))
-    await fetched(issuer, 1)
     new = new_key("second")
-    issuer.published.append(new.as_dict(private=False))
-    clock.advance(COOLDOWN_SECONDS)
-    rotated = asyncio.create_task(call(quay, issuer.sign(new)))
-    issuer.may_respond.set()
+    async with asyncio.TaskGroup() as group:
+        old = group.create_task(call(quay, issuer.sign()))
+        await fetched(issuer, 1)
+        issuer.published.append(new.as_dict(private=False))
+        clock.advance(COOLDOWN_SECONDS)
+        rotated = group.create_task(call(quay, issuer.sign(new)))
+        issuer.may_respond.set()
 
-    assert (await old, await rotated) == (["ada"], ["ada"])
+    assert (old.result(), rotated.result()) == (["ada"], ["ada"])
 
 
 @pytest.mark.parametrize("fault", ["error", "empty key set", "no response"])
@@ -75,12 +77,13 @@ async def test_known_keys_work_while_the_issuer_is_down(
     issuer.is_down, issuer.published = fault != "empty key set", []
     if fault == "no response":
         issuer.may_respond.clear()
-    unknown = asyncio.create_task(call(quay, issuer.sign(new_key("second"))))
-    await fetched(issuer, 2)
+    async with asyncio.TaskGroup() as group:
+        unknown = group.create_task(call(quay, issuer.sign(new_key("second"))))
+        await fetched(issuer, 2)
+        assert await call(quay, issuer.sign()) == ["ada"]
+        issuer.may_respond.set()
 
-    assert await call(quay, issuer.sign()) == ["ada"]
-    issuer.may_respond.set()
-    assert await unknown == ISSUER_DOWN
+    assert unknown.result() == ISSUER_DOWN
     assert await call(quay, issuer.sign()) == ["ada"]
 
 

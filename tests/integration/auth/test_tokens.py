@@ -23,7 +23,7 @@ def encode(part: object) -> str:
 async def test_forged_and_misdirected_tokens_are_rejected(quay: RunningService, issuer: Issuer) -> None:
     header, payload, signature = issuer.sign().split(".")
     attacker, valid_header = new_key("first"), {"alg": "ES256", "typ": "at+jwt", "kid": "first"}
-    public_key_as_secret = OctKey.import_key(issuer.key.as_der(private=False), {"kid": "first"})
+    public_key_as_secret = OctKey.import_key(json.dumps(issuer.published[0]).encode().hex(), {"kid": "first"})
     problems = {
         "must be signed with": [
             f"{encode(valid_header | {'alg': 'none'})}.{payload}.",
