@@ -33,7 +33,7 @@ NO_SERVICE, FROM_ORDER = Rule("service"), Rule("service", services=("order",))
 _HEALTH = _allow(ANYONE, "GET /healthz", "GET /readyz")
 _GRPC_TOOLS = _allow(
     ANYONE,
-    *_methods("grpc.health.v1.Health", "Check Watch"),
+    *_methods("grpc.health.v1.Health", "Check List Watch"),
     *(f"grpc.reflection.{version}.ServerReflection/ServerReflectionInfo" for version in ("v1", "v1alpha")),
 )
 _ADMIN = {
