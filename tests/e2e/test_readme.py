@@ -192,6 +192,12 @@ def test_walkthrough_commands_print_the_documented_output(shell: DocumentedComma
     shell.follow("docs/walkthrough.md")
 
 
+@pytest.mark.sweep
+def test_authentication_commands_work(shell: DocumentedCommandRunner) -> None:
+    shell.run("dockyard up --detach")
+    shell.follow("docs/authentication.md")
+
+
 def test_every_row_of_the_pattern_table_is_tested() -> None:
     assert pattern_commands().keys() == PATTERN_OUTPUT.keys() | drill_commands().keys()
 
@@ -206,7 +212,17 @@ def test_the_command_line_has_the_documented_drill(command: str) -> None:
     subprocess.run([sys.executable, "-m", "dockyard_cli", *arguments, "--help"], capture_output=True, check=True)
 
 
-@pytest.mark.parametrize("page", ["README.md", "CONTRIBUTING.md", "docs/walkthrough.md", "docs/configuration.md"])
+@pytest.mark.parametrize(
+    "page",
+    [
+        "README.md",
+        "CONTRIBUTING.md",
+        "docs/walkthrough.md",
+        "docs/configuration.md",
+        "docs/authentication.md",
+        "SECURITY.md",
+    ],
+)
 def test_links_point_to_existing_files_and_headings(page: str) -> None:
     source = ROOT / page
     for link in LINK.finditer(source.read_text()):

@@ -50,9 +50,13 @@ def list_credentials(platform: LocalPlatform, callee: str) -> Iterator[tuple[str
         yield f"customer {subject}", Credential(bearer(issue(subject)), subject)
     for scope in SCOPES:
         yield f"scope {scope}", Credential(bearer(issue("grace", [scope])), "grace", scope)
-    for caller, secrets in platform.state.persistent.peer_secrets.items():
-        for peer, secret in secrets.items():
-            yield f"{caller} with its secret for {peer}", Credential(bearer(secret), service=caller * (peer == callee))
+    for participant in platform.services["order"].peers:
+        # Each side of a pair takes the shared secret for the other side's. No third service knows it.
+        service = {"order": participant, participant: "order"}.get(callee, "")
+        yield (
+            f"secret of {participant}",
+            Credential(dict(platform.peer_metadata("order", participant)), service=service),
+        )
 
 
 def expected_refusal(rule: Rule, credential: Credential, listener: str) -> int | None:
@@ -91,6 +95,7 @@ def test_every_operation_allows_exactly_its_callers(
 
     with discover(ports[f"{service} {listener}"], ids) as operations:
         assert operations.keys() == rules.keys(), "add each new operation to tests/e2e/access/rules.py"
+        operations.pop("grpc.health.v1.Health/List", None)  # grpcio declares it, but does not implement it.
         for operation, send in operations.items():
             rule = rules[operation]
             # Most requests name a missing resource or have no body. Only those for an owner's resource must succeed.
