@@ -76,7 +76,7 @@ def expected_refusal(rule: Rule, credential: Credential, listener: str) -> int |
 
 @pytest.fixture(scope="module")
 def ids(shop: PlatformClient) -> dict[str, str]:
-    return {"order_id": shop.place(customer=OWNER).json()["order_id"], "account_id": OWNER}
+    return {"order_id": shop.place(customer=OWNER).json()["order_id"], "account_id": OWNER, "sku": "lamp"}
 
 
 def test_every_listener_has_rules(platform: LocalPlatform) -> None:
