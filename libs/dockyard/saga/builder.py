@@ -4,7 +4,7 @@ import copy
 import dataclasses
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, Self, TypeVar, get_args, get_origin
 
 import msgspec
 import pydantic
@@ -89,6 +89,9 @@ class Saga(Generic[InputT]):
         fields = _stored_field_names(input)
         if unknown := [field for field in sensitive if field not in fields]:
             raise self._error(f"the sensitive field {unknown[0]!r} is not one of {', '.join(fields)}")
+        model_fields = input.model_fields if issubclass(input, pydantic.BaseModel) else {}
+        if masked := [key for key, field in model_fields.items() if _is_masked(field.annotation)]:
+            raise self._error(f"the field {masked[0]} would be stored as asterisks; use a plain type and `sensitive`")
 
     @property
     def name(self) -> str:
@@ -164,7 +167,8 @@ class Saga(Generic[InputT]):
         """Return a decorator that adds a step `(tx, run) -> result` in the coordinator's own database.
 
         The step takes effect exactly once, because its writes commit with an idempotency record. Its return annotation
-        is the type of its result. Before the pivot, declare its compensation with `@step.compensate`.
+        is the type of its result. Before the pivot, declare its compensation with `@step.compensate`. The local steps
+        of a replica run one at a time, so use `external` for slow work.
 
         Args:
             name: Defaults to the function's name, with hyphens for underscores.
@@ -205,6 +209,9 @@ class Saga(Generic[InputT]):
 
         It does not run if the saga was aborted first. It may raise `RejectedError` to make the saga compensate. The
         step has the function's name, with hyphens for underscores.
+
+        Keep it to a few queries, and call no other service. It runs in the transaction that writes the saga log, so all
+        sagas of this replica wait for it before their next log write. It is cancelled after 5 seconds, and retried.
         """
         step = LocalStep(function, "", self._options(None, TIMEOUT_SECONDS, pivot=True))
         if step.result_codec.type is not type(None):
@@ -225,7 +232,8 @@ class Saga(Generic[InputT]):
     def on_failure(self, function: LocalFunction[InputT, None]) -> None:
         """Declare a local function `(tx, run)` that takes effect once, after all compensations of a failed saga.
 
-        Use it to close the record for which the saga was started. `run.failure` is the reason.
+        Use it to close the record for which the saga was started. `run.failure` is the reason. Keep it short: like
+        a `pivot`, it delays the log writes of this replica's other sagas.
         """
         self._check_new_hook("on_failure", self._declaration.on_failure)
         self._declaration.on_failure = function
@@ -311,6 +319,14 @@ class Saga(Generic[InputT]):
 
     def _error(self, problem: str) -> InvalidSagaDefinitionError:
         return InvalidSagaDefinitionError(f"saga {self.name}: {problem}")
+
+
+def _is_masked(annotation: Any) -> bool:
+    """Return whether a field's type includes one of Pydantic's secret types, whose values it does not serialise."""
+    origin = get_origin(annotation) or annotation
+    secret_types = (pydantic.Secret, pydantic.SecretStr, pydantic.SecretBytes)
+    is_secret = isinstance(origin, type) and issubclass(origin, secret_types)
+    return is_secret or any(map(_is_masked, get_args(annotation)))
 
 
 def _stored_field_names(input_type: type[Any]) -> list[str]:

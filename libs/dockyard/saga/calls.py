@@ -70,6 +70,8 @@ class LocalCall:
         operation: `UNDO` if the handler compensates the call with the same key.
         decision: The decision to record in the same transaction. A call that loses `COMMIT` to an abort is rejected.
         prefetch: Loads what the handlers of a batch need.
+        timeout_seconds: How long the handler may run. The rest of its batch waits for it.
+        must_succeed: True for a step after the pivot. Its rejection is not stored, so that an operator can retry it.
     """
 
     new_run: RunFactory
@@ -78,6 +80,8 @@ class LocalCall:
     operation: Operation = Operation.DO
     decision: Decision = Decision.OPEN
     prefetch: Prefetch | None = None
+    timeout_seconds: float = 5.0
+    must_succeed: bool = False
 
     def __call__(self, saga_id: str, stored_input: Any, results: Mapping[str, Any]) -> SagaCommand:
         """Build the command for one saga."""

@@ -5,9 +5,10 @@ TCC and two-phase commit are sagas too: the tries or prepares are compensatable 
 the confirms or commits are retriable steps. See docs/coordination.md.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from types import NoneType
 from typing import Any
 
 from dockyard.core.execution_mode import ExecutionMode
@@ -78,6 +79,13 @@ class CompiledSaga:
     def remote_calls(self) -> list[RemoteCall]:
         """The calls that the saga makes to participants if it completes."""
         return [step.do for step in self.plan.steps if isinstance(step.do, RemoteCall)]
+
+    def check_decodable(self, stored_input: Any, results: Mapping[str, Any]) -> None:
+        """Raise `InvalidRequestError` unless a saga's stored input and results match their declared types."""
+        self.declaration.input_codec.from_json(stored_input)
+        for step in self.declaration.steps:
+            if step.result_codec.type is not NoneType and (name := step.name_in(self.mode)) in results:
+                step.result_codec.from_json(results[name])
 
 
 def compile_saga(declaration: Declaration, variant: Variant) -> CompiledSaga:

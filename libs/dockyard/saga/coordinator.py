@@ -85,6 +85,7 @@ class Coordinator:
 
         Raises:
             ValueError: If the coordinator does not have the saga, or the id has another form.
+            InvalidRequestError: If a string in the input has a NUL character, which PostgreSQL cannot store.
         """
         compiled = self.sagas.get((saga.name, saga.version))
         if compiled is None:
@@ -95,7 +96,8 @@ class Coordinator:
     async def abort(self, tx: Transaction, saga_id: str, code: str, message: str) -> bool:
         """Make a saga compensate, on whichever replica it runs, unless it has reached its pivot.
 
-        The decision and the saga's `on_abort` function commit with `tx`. The pivot cannot commit at the same time.
+        The decision and the saga's `on_abort` function commit with `tx`. The pivot cannot commit at the same time. A
+        parked saga compensates only after an operator has resumed it.
 
         Args:
             tx: The transaction that records the decision. It locks the saga until it ends.
@@ -112,6 +114,7 @@ class Coordinator:
         """
         if not code:
             raise ValueError("an abort needs a code, such as 'cancel-requested'")
+        TRANSACTION_ID.check("saga_id", saga_id)
         return await self._running().runtime.abort(tx, saga_id, Failure(code, message))
 
     async def wait(self, saga_id: str, timeout_seconds: float) -> SagaStatus:

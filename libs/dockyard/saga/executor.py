@@ -32,7 +32,7 @@ from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
 from dockyard.saga.definition import SagaCommand, SagaPlan, Step
 from dockyard.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
-from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog
+from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog, StoredSaga
 from dockyard.saga.log_entries import (
     CANCEL_REQUESTED,
     AnyLogEntry,
@@ -146,6 +146,7 @@ class SagaExecutor:
         in_flight_max: The maximum number of sagas that this process runs at once.
         on_stop: Called when a saga has ended or is parked, after that entry is durable.
         is_awaited: Returns whether a request waits for a saga to end, given the saga's id.
+        can_take_over: Returns False for a saga that this process should leave to another replica for now.
         committer: Commits a step together with its log entries, if both are in the same database.
     """
 
@@ -160,6 +161,7 @@ class SagaExecutor:
         in_flight_max: int = IN_FLIGHT_MAX,
         on_stop: SagaStopHook = lambda instance, state: None,
         is_awaited: Callable[[str], bool] = lambda saga_id: False,
+        can_take_over: Callable[[StoredSaga], bool] = lambda stored: True,
         committer: LocalStepCommitter | None = None,
     ) -> None:
         for saga in sagas.values():
@@ -182,6 +184,7 @@ class SagaExecutor:
         self._in_flight_max = in_flight_max
         self._on_stop = on_stop
         self._is_awaited = is_awaited
+        self._can_take_over = can_take_over
         self._committer = committer
         self._runs: dict[str, _SagaRunState] = {}
         self._ending_count = 0
@@ -349,7 +352,7 @@ class SagaExecutor:
         stored_sagas = await self._log.load(idle) if idle else {}
         for stored in stored_sagas.values():
             # The saga may be parked or ended after this load. The takeover's write then conflicts, and the run stops.
-            if stored.status not in {PARKED, ENDED}:
+            if stored.status not in {PARKED, ENDED} and self._can_take_over(stored):
                 self._start_run(stored.instance, stored.records, is_takeover=True)
 
     def _start_run(self, instance: SagaInstance, records: Sequence[LogRecord], *, is_takeover: bool) -> None:

@@ -4,6 +4,7 @@ A local step commits with an idempotency record, like a participant's action, an
 database transaction. The pivot also records the decision to commit in the saga's row, where it competes with an abort.
 """
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -175,11 +176,14 @@ def _known_outcome(verdict: BarrierVerdict) -> _StoredOutcome | None:
 
 
 def _to_stored(work: LocalWork, result: Any) -> _StoredOutcome | None:
-    """Return the outcome to store, or None if the call must be tried again. A compensation is never given up."""
+    """Return the outcome to store, or None if the call must be tried again.
+
+    A compensation or a step after the pivot is never given up.
+    """
     if not isinstance(result, DockyardError):
         return _StoredOutcome(result)
     is_compensation = work.call.operation is Operation.UNDO or work.call.decision is Decision.ABORT
-    is_final = isinstance(result, RejectedError) and not is_compensation
+    is_final = isinstance(result, RejectedError) and not is_compensation and not work.call.must_succeed
     return _StoredOutcome(code=result.code, message=result.message) if is_final else None
 
 
@@ -193,12 +197,25 @@ async def _run_handlers(unit: UnitOfWork, items: Sequence[tuple[LocalWork, Any]]
 
     async def handle(item: tuple[LocalWork, Any]) -> Any:
         work, action_result = item
-        assert work.call.handler is not None
         with use_context(restore_context(work.traceparent)):
-            return await work.call.handler(Transaction(unit, work.run.id, work.call.key), work.run, action_result)
+            return await _call_handler(unit, work, action_result)
 
     results = await unit.run_each(items, handle, prefetch)
     return [_report_bug(work, result) for (work, _), result in zip(items, results, strict=True)]
+
+
+async def _call_handler(unit: UnitOfWork, work: LocalWork, action_result: Any) -> Any:
+    """Call a handler with its timeout. The executor's own timeout stops only the wait for the batch, not the batch."""
+    call = work.call
+    assert call.handler is not None
+    timeout = asyncio.timeout(call.timeout_seconds)
+    try:
+        async with timeout:
+            return await call.handler(Transaction(unit, work.run.id, call.key), work.run, action_result)
+    except TimeoutError:
+        if not timeout.expired():
+            raise
+        raise InDoubtError(f"{call.key} did not finish within {call.timeout_seconds} s", code="step-timeout") from None
 
 
 def _report_bug(work: LocalWork, result: Any) -> Any:

@@ -83,6 +83,9 @@ class OutcomeService:
         except DockyardError as error:
             log.info("decision log: could not abort a saga", extra={"saga_id": transaction_id, "error": error.message})
             return
+        except Exception:  # A bug in one saga's `on_abort` must not withhold the other outcomes of the request.
+            log.exception("decision log: could not abort a saga", extra={"saga_id": transaction_id})
+            return
         if is_aborted:
             log.warning("decision log: undecided saga aborted", extra={"saga_id": transaction_id})
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Generic, TypeVar
 
+import msgspec
+
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.payloads import Codec
 
@@ -15,6 +17,14 @@ ResultT = TypeVar("ResultT")
 def transaction_id_of(saga_id: str) -> str:
     """Return the transaction id in a saga id, which has the form `<transaction id>[/suffix]`."""
     return saga_id.partition("/")[0]
+
+
+def _decode(codec: Codec[ResultT], stored: Any) -> ResultT:
+    """Decode a stored value with its keys sorted.
+
+    PostgreSQL's `jsonb` reorders keys, and a participant recognises a repeated request only if its bytes are the same.
+    """
+    return codec.from_json(msgspec.to_builtins(stored, order="deterministic"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +75,14 @@ class StepResults:
         """Return a step's result. Raises `LookupError` if the step has not completed, or an operator skipped it."""
         if step not in self:
             raise LookupError(f"step {step.name} has no result: it runs later or in parallel, failed, or was skipped")
-        return step.result_codec.from_json(self._results[step.name_in(self._mode)])
+        return _decode(step.result_codec, self._results[step.name_in(self._mode)])
 
 
 class SagaRun(StepResults, Generic[InputT]):
     """One execution of a saga, as its steps see it. It has the same values after a crash.
 
-    `run[step]` is the typed result of an earlier step, and `step in run` tells whether there is one.
+    `run[step]` is the typed result of an earlier step, and `step in run` tells whether there is one. Dictionaries in
+    the input and in results are sorted by their keys as strings.
 
     Attributes:
         id: The transaction id, which the participants get as `tx.id`.
@@ -97,7 +108,7 @@ class SagaRun(StepResults, Generic[InputT]):
     @cached_property
     def input(self) -> InputT:
         """The value with which the saga was started."""
-        return self._input_codec.from_json(self._stored_input)
+        return _decode(self._input_codec, self._stored_input)
 
     @property
     def failure(self) -> Failure:

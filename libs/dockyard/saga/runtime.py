@@ -17,19 +17,21 @@ from dockyard.core.watcher import Watcher
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import PurgeTask
-from dockyard.errors import NotFoundError, UnavailableError
+from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.saga import decisions
 from dockyard.saga.calls import EXTERNAL, LOCAL, Decision
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
-from dockyard.saga.log import ENDED, PARKED, SagaInstance, StoredSaga
+from dockyard.saga.log import ENDED, PARKED, SagaInstance, StoredSaga, contains_nul
+from dockyard.saga.log_entries import StepDone
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from dockyard.saga.remote_participant import create_remote_participant
 from dockyard.saga.retention import saga_purge
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.state_machine import SagaState, fold
 from dockyard.saga.timeline import describe_state
+from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
 
 # The lag is the longest time since an unfinished saga changed its status.
@@ -57,6 +59,11 @@ SELECT_CHANGES = text(
     """
 ).bindparams(*text_arrays("saga_ids"))
 SELECT_EXISTS = text("SELECT true FROM sagas WHERE saga_id = :saga_id")
+# How long after its last log entry a saga is left to other replicas if this one cannot decode its input or results, as
+# during a rolling deployment. Then it runs here, so that it compensates or is parked if no replica can decode it.
+UNDECODABLE_WAIT_SECONDS = 600.0
+
+log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +89,7 @@ class CoordinatorRuntime:
             )
             for name in participants_of(*sagas.values())
         }
+        self._undecodable_definitions: set[tuple[str, int]] = set()
         local_steps = LocalStepRunner(context)
         self._watcher = Watcher(
             context,
@@ -99,6 +107,7 @@ class CoordinatorRuntime:
             in_flight_max=settings.sagas_in_flight_max,
             on_stop=self._on_stop,
             is_awaited=self._watcher.is_awaited,
+            can_take_over=self._can_take_over,
             committer=local_steps,
         )
         self._add_tasks()
@@ -128,6 +137,8 @@ class CoordinatorRuntime:
             self.context.membership.token,
             saga.declaration.sensitive,
         )
+        if contains_nul(instance.input):
+            raise InvalidRequestError(f"the input of saga {instance.saga} must not contain a NUL character")
         tx.unit.defer(self._insert, instance)
 
     async def _insert(self, unit: UnitOfWork, instances: list[SagaInstance]) -> None:
@@ -137,6 +148,23 @@ class CoordinatorRuntime:
         for instance in instances:
             self._watcher.mark_local(instance.saga_id)
         self.executor.start(instances)
+
+    def _can_take_over(self, stored: StoredSaga) -> bool:
+        instance, records = stored.instance, stored.records
+        key = (instance.saga, instance.version)
+        idle_time = self.context.clock.now() - (records[-1].at if records else instance.started_at)
+        if key not in self.sagas or idle_time.total_seconds() >= UNDECODABLE_WAIT_SECONDS:
+            return True  # The executor reports an unknown definition.
+        results = {record.entry.step: record.entry.result for record in records if isinstance(record.entry, StepDone)}
+        try:
+            self.sagas[key].check_decodable(instance.input, results)
+        except InvalidRequestError as error:
+            if key not in self._undecodable_definitions:
+                self._undecodable_definitions.add(key)
+                extra = {"saga_id": instance.saga_id, "saga": instance.saga, "error": error.message}
+                log.warning("saga cannot be decoded; leaving it to other replicas", extra=extra)
+            return False
+        return True
 
     async def abort(self, tx: Transaction, saga_id: str, failure: Failure) -> bool:
         """Decide in `tx` to compensate a saga, and return whether the saga can no longer complete."""

@@ -13,7 +13,7 @@ from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
 from dockyard.saga.definition import CommandFactory, SagaCommand, SagaPlan, Step
 from dockyard.saga.failure_classifier import FailureClassifier
-from dockyard.saga.log import SagaInstance
+from dockyard.saga.log import SagaInstance, contains_nul
 from dockyard.saga.log_entries import AnyLogEntry, FaultKind, StepDone, StepFailed, StepRejected, UndoDone, UndoFailed
 from dockyard.saga.state_machine import RunStepInstruction, SagaState, UndoStepInstruction
 from dockyard.telemetry.logs import get_logger
@@ -88,12 +88,12 @@ class StepInvoker:
             result = await self._call(instance, state, step, step.do, context)
         except RejectedError as rejection:
             self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
-            return StepRejected(step.name, rejection.code, rejection.message)
+            return StepRejected(step.name, rejection.code, _escape_nul(rejection.message))
         except DockyardError as error:
             # Only a rejection is final. Any other error is retried.
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
-            return StepFailed(step.name, attempt, kind, message)
+            return StepFailed(step.name, attempt, kind, _escape_nul(message))
         return StepDone(step.name, result)
 
     async def _undo(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyLogEntry:
@@ -104,7 +104,7 @@ class StepInvoker:
             result = await self._call(instance, state, step, step.compensation, context)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.undo", error, started_at)
-            return UndoFailed(step.name, attempt, f"{error.code}: {error.message}", kind)
+            return UndoFailed(step.name, attempt, _escape_nul(f"{error.code}: {error.message}"), kind)
         return UndoDone(step.name, result)
 
     async def _call(
@@ -144,7 +144,7 @@ class StepInvoker:
             async with asyncio.timeout(timeout_seconds):
                 command = make_command(instance.saga_id, instance.input, results)
                 result = await self._participants[command.participant].execute(command, context)
-            return msgspec.to_builtins(result)
+            return _to_storable(result)
         except TimeoutError:
             raise InDoubtError(f"no response within {timeout_seconds} s", code="timeout") from None
         except DockyardError:
@@ -165,3 +165,14 @@ class StepInvoker:
         deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())
         code, message = (state.undo.code, state.undo.message) if state.undo else ("", "")
         return CommandContext(instance.saga_id, step.name, operation, attempt, deadline, code, message)
+
+
+def _to_storable(result: Any) -> Any:
+    """Convert a result to built-in types. It fails the attempt if every write of its log entry would fail."""
+    if contains_nul(result):
+        raise InDoubtError("the result has a NUL character, which the saga log cannot store", code="invalid-result")
+    return msgspec.to_builtins(result)
+
+
+def _escape_nul(message: str) -> str:
+    return message.replace("\0", r"\0")

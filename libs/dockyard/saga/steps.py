@@ -3,6 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic, TypeVar, get_type_hints
 
 from dockyard.core.execution_mode import ExecutionMode
@@ -128,8 +129,9 @@ class LocalStep(DeclaredStep[ResultT], Generic[InputT, ResultT]):
             assert compensation is not None
             await compensation(tx, run, self.result_codec.from_json(result))
 
-        undo_call = LocalCall(new_run, self.name, undo, Operation.UNDO, prefetch=prefetch)
-        return LocalCall(new_run, self.name, do, prefetch=prefetch), undo_call if compensation else None
+        call = partial(LocalCall, new_run, self.name, prefetch=prefetch, timeout_seconds=self.options.timeout_seconds)
+        do_call = call(do, must_succeed=self.options.kind is StepKind.RETRIABLE)
+        return do_call, call(undo, Operation.UNDO) if compensation else None
 
 
 class ExternalStep(DeclaredStep[ResultT], Generic[InputT, ResultT]):

@@ -1,0 +1,153 @@
+"""Sagas whose functions hang or fail, or whose values the saga log or a replica cannot read back unchanged."""
+
+import asyncio
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+from sqlalchemy import text
+
+from dockyard import RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
+from dockyard.errors import InvalidRequestError
+from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.saga import SagaStatus, builder
+from dockyard.saga.coordinator import Coordinator
+from tests.integration.coordinator.trips import TWO_ATTEMPTS, FakeParticipant, Trips
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+
+@dataclass
+class Note:
+    text: str
+
+
+def new_saga() -> Saga[Note]:
+    return Saga("note", input=Note, retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
+
+
+async def start(service: Service[Any], sagas: Coordinator, saga: Saga[Note], note: str) -> str:
+    async with service.transaction() as tx:
+        saga_id = tx.new_id("note")
+        sagas.start(tx, saga, saga_id, Note(note))
+    return saga_id
+
+
+async def run_alone(settings: ServiceSettings, saga: Saga[Note], note: str = "") -> SagaStatus:
+    service = Service("notes")
+    sagas = service.coordinator(saga)
+    async with service.running(settings):
+        return await sagas.wait(await start(service, sagas, saga, note), WAIT_TIMEOUT_SECONDS)
+
+
+@pytest.mark.parametrize("hangs_in", ["python", "query"])
+async def test_pivot_that_hangs_does_not_stop_other_sagas(
+    settings: ServiceSettings, monkeypatch: pytest.MonkeyPatch, hangs_in: str
+) -> None:
+    monkeypatch.setattr(builder, "TIMEOUT_SECONDS", 0.1)
+    service, saga = Service("notes"), new_saga()
+    hanging, released = asyncio.Event(), asyncio.Event()
+
+    @saga.pivot
+    async def publish(tx: Transaction, run: SagaRun[Note]) -> None:
+        if run.input.text == "hang" and not hanging.is_set():
+            hanging.set()
+            while hangs_in == "query" and not released.is_set():
+                await tx.session.execute(text("SELECT pg_sleep(1)"))
+            await released.wait()
+
+    sagas = service.coordinator(saga)
+    async with service.running(settings):
+        slow = await start(service, sagas, saga, "hang")
+        await hanging.wait()
+        other = await start(service, sagas, saga, "")
+        states = [(await sagas.wait(saga_id, WAIT_TIMEOUT_SECONDS)).state for saga_id in (other, slow)]
+        released.set()
+
+    assert states == ["completed", "completed"]
+
+
+async def test_retry_runs_a_rejected_local_step_after_the_pivot_again(trips: Trips) -> None:
+    saga_id = f"{await trips.run('completed')}/cancel"
+    trips.errors["mark-cancelled"] = RejectedError("the trip is locked", code="trip-locked")
+    await trips.run("parked", trips.cancellation, saga_id)
+    trips.errors.clear()
+
+    assert await trips.act("retry", saga_id) == "resumed"
+
+    assert (await trips.wait(saga_id)).state == "completed"
+
+
+async def test_bug_in_on_abort_does_not_withhold_the_outcomes_of_other_transactions(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    confirmed, stuck = await trips.run("completed", trips.tcc), await trips.park_at(trips, "confirm", trips.tcc)
+    trips.errors["abort"] = ValueError("a bug")
+
+    outcomes = await trips.outcomes.resolve([stuck, confirmed])
+
+    assert outcomes == [TransactionOutcome.UNDECIDED, TransactionOutcome.CONFIRM]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        """UPDATE sagas SET input = '{"nights": "two"}'""",
+        """UPDATE saga_log SET entry = entry || '{"result": {}}' WHERE entry->>'step' = 'award'""",
+    ],
+    ids=["input", "result"],
+)
+async def test_saga_that_a_replica_cannot_decode_is_left_to_others_for_a_while(
+    trips: Trips, hotels: FakeParticipant, change: str
+) -> None:
+    trip_id = await trips.park_at(trips, "confirm")
+    await trips.query(change)
+    executor = trips.sagas._running().runtime.executor
+    takeovers = "SELECT 1 FROM saga_log WHERE entry->>'type' = 'TakenOver'"
+
+    assert await trips.act("retry", trip_id) == "resumed"  # This also takes the saga over, if the replica can.
+
+    assert trip_id not in executor.saga_ids
+    assert await trips.query(takeovers) == []
+    await trips.query("UPDATE saga_log SET at = at - interval '1 hour'")
+    await until(lambda: trips.query(takeovers))
+
+
+async def test_result_that_the_log_cannot_store_fails_its_step(settings: ServiceSettings) -> None:
+    saga = new_saga()
+
+    @saga.external(compensate=False)
+    async def fetch(run: SagaRun[Note]) -> Note:
+        return Note("a\0b")
+
+    status = await run_alone(settings, saga)
+
+    assert status.state == "compensated"
+    assert status.failure is not None
+    assert "NUL" in status.failure.message
+
+
+@pytest.mark.parametrize("error", [RejectedError("a\0b"), ValueError("a\0b")], ids=["rejection", "failure"])
+async def test_error_message_with_a_nul_character_is_logged(settings: ServiceSettings, error: Exception) -> None:
+    saga = new_saga()
+
+    @saga.external(compensate=False)
+    async def fetch(run: SagaRun[Note]) -> None:
+        raise error
+
+    assert (await run_alone(settings, saga)).state == "compensated"
+
+
+async def test_input_with_a_nul_character_is_an_invalid_request(settings: ServiceSettings) -> None:
+    saga = new_saga()
+
+    @saga.pivot
+    async def publish(tx: Transaction, run: SagaRun[Note]) -> None: ...
+
+    assert (await run_alone(settings, saga, r"only an escape: \u0000")).state == "completed"
+    with pytest.raises(InvalidRequestError, match="NUL"):
+        await run_alone(settings, saga, "a\0b")
+
+
+async def test_abort_of_a_malformed_id_is_an_invalid_request(trips: Trips) -> None:
+    with pytest.raises(InvalidRequestError):
+        await trips.abort("trip\0")
