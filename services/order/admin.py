@@ -74,7 +74,7 @@ class UncoordinatedCheckouts:
         order = await _lock_unchanged(tx, transaction)
         if request.action_type is OperatorActionType.CLOSE:
             _require_closable(order, request, transaction)
-            order.close_unconfirmed("force-closed", request.justification, tx.now)
+            order.close_unconfirmed("force-closed", "closed by an operator", tx.now)
         elif order.coordination == NAIVE or request.action_type is OperatorActionType.SKIP:
             advice = "close it" if order.coordination == NAIVE else "retry or compensate it"
             raise ConflictError(
@@ -88,7 +88,7 @@ class UncoordinatedCheckouts:
                 "the transaction is already compensating; retry it once it is parked", code="already-compensating"
             )
         else:
-            order.abort_checkout("compensated-by-operator", request.justification, tx.now)
+            order.abort_checkout("compensated-by-operator", "aborted by an operator", tx.now)
 
     async def get_timeline(self, transaction_id: str, *, has_saga: bool) -> Timeline | None:
         order = await _find_order(transaction_id)

@@ -11,7 +11,7 @@ import msgspec
 from fastapi import APIRouter, Depends, Header, Query, Request, Response, Security
 from pydantic import Field
 
-from dockyard.auth import anonymous, authenticate
+from dockyard.auth import anonymous, authenticate, current_caller
 from dockyard.eventsourcing import parse_position
 from dockyard.http import (
     PAGE_SIZE,
@@ -104,7 +104,14 @@ product_router = APIRouter(
 )
 
 
-@router.post("/orders", status_code=202, responses=PLACE_RESPONSES, dependencies=[Depends(rate_limit(order_rate))])
+async def caller_id(order: OrderIn) -> str:
+    """Return the key of the rate limit on new orders. It depends on the body, so an invalid order uses no quota."""
+    return current_caller().id
+
+
+@router.post(
+    "/orders", status_code=202, responses=PLACE_RESPONSES, dependencies=[Depends(rate_limit(order_rate, key=caller_id))]
+)
 async def place_order(
     request: Request, response: Response, order: OrderIn, key: IdempotencyKey, prefer: PreferHeader = ""
 ) -> OrderOut:

@@ -24,6 +24,7 @@ from order.ownership import get_accessible_order, require_access
 from order.saga import sagas
 from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
 from order.service import orders, service
+from order.timeline import hide_operator_notes
 from shop.customers import current_customer_id
 from shop.scopes import ORDERS
 
@@ -112,8 +113,11 @@ async def list_orders(customer_id: str, limit: int, page_token: str, after: int)
 async def get_timeline(order_id: str) -> tuple[OrderTimelineOut, int]:
     """Return what each service did for an order, and the position of the order's last event."""
     order = await get_accessible_order(order_id)
-    timeline = msgspec.to_builtins(await sagas.timeline(order_id))
-    return OrderTimelineOut(order_id=order_id, coordination=order.coordination, **timeline), order.position
+    timeline = await sagas.timeline(order_id)
+    if not current_caller().has_scope(ORDERS):
+        timeline = hide_operator_notes(timeline)
+    fields = msgspec.to_builtins(timeline)
+    return OrderTimelineOut(order_id=order_id, coordination=order.coordination, **fields), order.position
 
 
 async def _catch_up(position: int) -> None:

@@ -3,7 +3,9 @@
 The framework adds the saga logs and the participants' audit trails.
 """
 
+import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
@@ -18,6 +20,8 @@ from order.models import Choreography, ChoreographyLogEntry
 NAIVE_ABANDONED = "the naive checkout stopped without a decision and will not resume"
 # After any other event, a choreography is compensating.
 FORWARD_EVENTS = frozenset({"", "StockDeducted", "PaymentCharged", "ShipmentBooked"})
+# The start of the saga log's description of an operator's action. The operator's name follows.
+OPERATOR_ACTION = re.compile(r"(resumed|closed|\S+ skipped) by ")
 
 
 class _Progress(NamedTuple):
@@ -53,6 +57,16 @@ def build_timeline(
         waits_since=progress.since,
         entries=tuple(entries),
     )
+
+
+def hide_operator_notes(timeline: Timeline) -> Timeline:
+    """Remove operators' names, justifications and evidence, which are free text and may mention other customers."""
+
+    def hide(entry: TimelineEntry) -> TimelineEntry:
+        action = OPERATOR_ACTION.match(entry.description)
+        return replace(entry, description=f"{action[0]}an operator", detail="") if action else entry
+
+    return replace(timeline, entries=tuple(map(hide, timeline.entries)))
 
 
 def describe_next_event(choreography: Choreography) -> str:

@@ -11,9 +11,11 @@ from inventory.main import service
 from shop.actions import DEDUCT_STOCK
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
+from shop.scopes import CATALOGUE
 from tests.conftest import DatabaseFactory
 from tests.participant_commands import CONFIRM, DO, IMMEDIATE, RESERVE, UNDO, make_command, send_batch, summarise
 from tests.running_service import RunningService, run_service
+from tests.signed_in import sign_in
 
 Mode: TypeAlias = participant_pb2.ExecutionMode.ValueType
 
@@ -29,14 +31,15 @@ SELECT_STOCK_MISMATCHES = """
 
 
 class InventoryHarness:
-    """Clients for the inventory service's APIs and its database."""
+    """Clients for the inventory service's APIs and its database. `channel` is the internal port."""
 
-    def __init__(self, running: RunningService, channel: grpc.aio.Channel) -> None:
+    def __init__(self, running: RunningService, public_channel: grpc.aio.Channel, channel: grpc.aio.Channel) -> None:
         self.running = running
         self.http = running.http
         self.rows = running.rows
         self.channel = channel
-        self.stub = inventory_pb2_grpc.InventoryServiceStub(channel)
+        self.public_channel = public_channel
+        self.stub = inventory_pb2_grpc.InventoryServiceStub(sign_in(public_channel, "ada", CATALOGUE))
 
     async def create_products(self, key: str, price: int = 4900, **stock: int) -> None:
         products = [
@@ -63,9 +66,10 @@ async def serve_inventory(make_database: DatabaseFactory, **settings: Any) -> As
     url = await make_database("inventory", service.migrations)
     async with (
         run_service(service, url, background_tasks="redis_url" in settings, **settings) as running,
-        running.grpc() as channel,
+        running.grpc() as public,
+        running.grpc("internal") as internal,
     ):
-        inventory = InventoryHarness(running, channel)
+        inventory = InventoryHarness(running, public, internal)
         await inventory.create_products("catalogue", lamp=10, rope=1)
         yield inventory
 

@@ -12,6 +12,7 @@ from dockyard.errors import (
     IdempotencyKeyReusedError,
     InvalidRequestError,
     NotFoundError,
+    PermissionDeniedError,
     RejectedError,
 )
 from dockyard.grpc.client import call_unary
@@ -20,8 +21,12 @@ from inventory.models import Base
 from shop.events.v1 import events_pb2
 from shop.fields import ID
 from shop.inventory.v1 import inventory_pb2
+from shop.inventory.v1.inventory_pb2_grpc import InventoryServiceStub
 from shop.kernel.v1 import kernel_pb2
-from tests.integration.inventory.harness import InventoryHarness
+from shop.scopes import CATALOGUE, DISPATCH
+from tests.integration.inventory.harness import InventoryHarness, deduct
+from tests.signed_in import sign_in
+from tests.tokens import PEER_METADATA, bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 # REST API.
@@ -126,13 +131,14 @@ async def test_a_delivery_is_received_once(inventory: InventoryHarness) -> None:
 
 
 async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryHarness) -> None:
-    for _ in range(2):
-        taken = await post(inventory, "/v1/deductions", lines_body(lamp=2))
-        assert (taken.status_code, taken.json()) == (201, {"transaction_id": "key:k", **lines_body(lamp=2)})
+    taken, replayed = [await post(inventory, "/v1/deductions", lines_body(lamp=2)) for _ in range(2)]
+    transaction_id = taken.json()["transaction_id"]
+    assert taken.status_code == replayed.status_code == 201
+    assert taken.json() == replayed.json() == {"transaction_id": transaction_id, **lines_body(lamp=2)}
     assert await get_stock_levels(inventory, "lamp") == (8, 2, 10)
     for key in ("r1", "r1", "r2"):
-        response = await post(inventory, "/v1/deductions/key:k/restock", key=key)
-        assert response.json() == {"transaction_id": "key:k", **lines_body(lamp=2)}
+        response = await post(inventory, f"/v1/deductions/{transaction_id}/restock", key=key)
+        assert response.json() == {"transaction_id": transaction_id, **lines_body(lamp=2)}
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
@@ -243,9 +249,9 @@ async def test_grpc_create_receive_deduct_and_restock_flow(inventory: InventoryH
     assert [(item.sku, item.on_hand, item.price) for item in created] == [("bolt", 5, price), ("anvil", 3, price)]
     receive = inventory_pb2.ReceiveStockRequest(idempotency_key="k", sku="bolt", quantity=2)
     assert (await call_unary(stub.ReceiveStock, receive, WAIT_TIMEOUT_SECONDS)).product.on_hand == 7
-    deduct = inventory_pb2.DeductStockRequest(transaction_id="t1", lines=[line("bolt", 4)])
+    deduction = inventory_pb2.DeductStockRequest(transaction_id="t1", lines=[line("bolt", 4)])
     for _ in range(2):
-        assert list((await call_unary(stub.DeductStock, deduct, WAIT_TIMEOUT_SECONDS)).deducted.lines) == [
+        assert list((await call_unary(stub.DeductStock, deduction, WAIT_TIMEOUT_SECONDS)).deducted.lines) == [
             line("bolt", 4)
         ]
     assert await get_stock_levels(inventory, "bolt") == (3, 4, 7)
@@ -300,3 +306,53 @@ async def test_grpc_errors_map_to_platform_errors(inventory: InventoryHarness) -
 async def test_the_migrations_match_the_models(inventory: InventoryHarness) -> None:
     assert service.migrations is not None
     assert await find_schema_differences(inventory.running.url, Base.metadata, service.migrations) == []
+
+
+# Access.
+
+
+async def test_every_operation_needs_the_catalogue_scope(inventory: InventoryHarness) -> None:
+    inventory.http.headers.update(bearer("ada", DISPATCH))
+    stub = InventoryServiceStub(sign_in(inventory.public_channel, "ada", DISPATCH))
+
+    for path in ("/v1/products", "/v1/products/lamp/receipts", "/v1/deductions", "/v1/deductions/t1/restock"):
+        assert parse_problem(await post(inventory, path, {})) == (403, "insufficient-scope")
+    for path in ("/v1/products", "/v1/products/lamp"):
+        assert parse_problem(await inventory.http.get(path)) == (403, "insufficient-scope")
+    for method in inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].methods:
+        request = getattr(inventory_pb2, method.input_type.name)()
+        with pytest.raises(PermissionDeniedError, match=CATALOGUE):
+            await call_unary(getattr(stub, method.name), request, WAIT_TIMEOUT_SECONDS)
+
+
+async def test_another_service_may_only_list_products(inventory: InventoryHarness) -> None:
+    stub = InventoryServiceStub(inventory.channel)
+
+    listed = await stub.ListProducts(inventory_pb2.ListProductsRequest(skus=["lamp"]), metadata=PEER_METADATA)
+
+    assert [product.sku for product in listed.products] == ["lamp"]
+    with pytest.raises(PermissionDeniedError):
+        await call_unary(stub.DeductStock, deduct_request(), WAIT_TIMEOUT_SECONDS, PEER_METADATA)
+
+
+async def test_an_idempotency_key_belongs_to_its_caller(inventory: InventoryHarness) -> None:
+    for subject in ("sam", "kim", "sam"):
+        inventory.http.headers.update(bearer(subject, CATALOGUE))
+        await post(inventory, "/v1/products/lamp/receipts", {"quantity": 5}, key="delivery")
+        await post(inventory, "/v1/deductions", lines_body(lamp=1), key="sale")
+    assert await get_stock_levels(inventory, "lamp") == (18, 2, 20)
+
+
+async def test_staff_cannot_restock_an_order_directly(inventory: InventoryHarness) -> None:
+    order_id = service.context.ids.new("ord")
+    assert await inventory.execute(deduct(order_id, lamp=2)) == ["ok"]
+
+    assert parse_problem(await post(inventory, f"/v1/deductions/{order_id}/restock")) == (
+        403,
+        "coordinated-transaction",
+    )
+    with pytest.raises(PermissionDeniedError, match="coordinator"):
+        await call_unary(
+            inventory.stub.Restock, inventory_pb2.RestockRequest(transaction_id=order_id), WAIT_TIMEOUT_SECONDS
+        )
+    assert await inventory.stock("lamp") == (8, 0, 2)

@@ -16,6 +16,8 @@ from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.integration.order.harness import OrderHarness
+from tests.signed_in import sign_in
+from tests.tokens import bearer
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 RESPONSE_TIMEOUT_SECONDS = 90
@@ -55,7 +57,7 @@ class RestOrderClient:
 
     async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> NormalisedOrderResponse:
         lines = [{"sku": "lamp", "quantity": 2}]
-        body = {"customer_id": "ada", "lines": lines, "card_token": "tok_ok", "ship_to": ADDRESS}
+        body = {"lines": lines, "card_token": "tok_ok", "ship_to": ADDRESS}
         return await self._post("/v1/orders", key, wait_seconds, body | {"coordination": coordination})
 
     async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> NormalisedOrderResponse:
@@ -104,7 +106,6 @@ class GrpcOrderClient:
     async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> NormalisedOrderResponse:
         request = order_pb2.PlaceOrderRequest(
             idempotency_key=key,
-            customer_id="ada",
             lines=[kernel_pb2.Line(sku="lamp", quantity=2)],
             card_token="tok_ok",
             ship_to=kernel_pb2.Address(**ADDRESS),
@@ -151,7 +152,7 @@ def _from_proto(order: order_pb2.Order, position: str = "") -> NormalisedOrderRe
 
 @dataclass(frozen=True, slots=True)
 class OrderApi:
-    """The REST and gRPC clients of one running replica."""
+    """The REST and gRPC clients of one running replica, signed in as ada. `channel` sends no credentials."""
 
     rest: RestOrderClient
     channel: grpc.aio.Channel
@@ -161,11 +162,12 @@ class OrderApi:
 @asynccontextmanager
 async def open_api(orders: OrderHarness, options: HttpServerOptions = HTTP_OPTIONS) -> AsyncIterator[OrderApi]:
     """Serve a replica's public API over REST and gRPC, and yield clients for both."""
-    server, _ = orders.service._create_grpc_server(admin=False)
+    server, _ = orders.service.context.get(orders.service._create_grpc_apis).create_client_server(admin=False)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     try:
         async with serve_http(orders.service.app, options) as client, create_channel(f"127.0.0.1:{port}") as channel:
-            yield OrderApi(RestOrderClient(client), channel, GrpcOrderClient(channel))
+            client.headers.update(bearer("ada"))
+            yield OrderApi(RestOrderClient(client), channel, GrpcOrderClient(sign_in(channel, "ada")))
     finally:
         await server.stop(0)

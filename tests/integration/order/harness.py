@@ -23,6 +23,8 @@ from order.service import OrderSettings
 from shop.actions import PARTICIPANTS
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.edge.servers import closed_port
+from tests.signed_in import called_by
+from tests.tokens import ISSUER, PEER_SECRET
 from tests.waiting import until
 
 MIGRATIONS = Path(order.__path__[0]) / "migrations"
@@ -76,7 +78,8 @@ class OrderHarness:
     async def cancel(self, order_id: str) -> str:
         """Request an order's cancellation as its customer. Return its new status or the error code."""
         try:
-            return str((await self.package.handlers.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
+            with called_by("ada"):
+                return str((await self.package.handlers.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
         except DockyardError as error:
             return error.code
 
@@ -143,11 +146,13 @@ async def open_orders(
     )
     with closed_port() as port:
         defaults: dict[str, Any] = {
+            "auth_development_key": ISSUER.public_key,
             "database_url": url,
             "http_port": 1,
             "admin_http_port": 1,
             "card_public_key": PUBLIC_KEY,
             "peers": dict.fromkeys(PARTICIPANTS, f"127.0.0.1:{port}") | (peers or {}),
+            "peer_secrets": {name: name + PEER_SECRET for name in PARTICIPANTS},
             # Without background tasks, waiting longer would not help.
             "read_your_writes_timeout_seconds": 60 if background_tasks else 0.05,
         }

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 import httpx
+import pytest
 import pytest_asyncio
 
 from dockyard import UnavailableError
@@ -30,6 +31,7 @@ from tests.integration.order.choreography_harness import (
     stock_returned,
 )
 from tests.integration.order.harness import MIGRATIONS, TRACEPARENT, OrderHarness, open_orders
+from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
@@ -51,7 +53,7 @@ class Operator:
 
     async def act(self, action: str, order_id: str, **fields: object) -> str:
         """Return the action's outcome or its error code."""
-        body = {"operator": "olga", "justification": "the bank was down", **fields}
+        body = {"justification": "the bank was down", **fields}
         headers = {"Idempotency-Key": secrets.token_hex()}
         response = (await self.http.post(f"/v1/transactions/{order_id}/{action}", json=body, headers=headers)).json()
         return str(response.get("code") or response["action"]["outcome"])
@@ -87,6 +89,7 @@ async def operator(make_database: DatabaseFactory) -> AsyncIterator[Operator]:
             open_orders(url, peers=peers, clock=clock, audit_trail_timeout_seconds=WAIT_TIMEOUT_SECONDS) as orders,
             httpx.AsyncClient(transport=httpx.ASGITransport(orders.service.admin_app), base_url="http://admin") as http,
         ):
+            http.headers.update(bearer("olga", "operator"))
             yield Operator(orders, participants, clock, http)
 
 
@@ -243,3 +246,23 @@ async def test_public_timeline_is_the_same_over_rest_and_grpc(operator: Operator
     assert sorted(entry["service"] for entry in rest["entries"]) == services
     assert sorted(entry.service for entry in proto.entries) == services
     assert len(rest["holds"]) == len(proto.holds) == 3
+
+
+@pytest.mark.parametrize("mode", [ORCHESTRATED, CHOREOGRAPHED])
+async def test_a_customer_sees_no_notes_of_an_operator(operator: Operator, mode: str) -> None:
+    order_id = await operator.orders.place(mode)
+    notes = {"justification": "a duplicate of grace's order"}
+    assert await operator.act("compensate", order_id, **notes) == "aborted"
+    if mode == CHOREOGRAPHED:
+        await expire_deadlines(operator.orders, order_id)
+        await handle_stalled(operator.orders)
+    else:
+        for seq, entry in enumerate(('{"type": "Started"}', '{"type": "Parked", "reason": "stuck"}')):
+            await operator.orders.rows("INSERT INTO saga_log VALUES ($1, $2, now(), $3)", order_id, seq, entry)
+    assert await operator.act("close", order_id, evidence="refunded to grace", force=True, **notes) == "closed-failed"
+
+    async with open_api(operator.orders) as api:
+        for view in ("history", "timeline"):
+            text = (await api.rest.client.get(f"/v1/orders/{order_id}/{view}")).raise_for_status().text
+            assert "closed by an operator" in text
+            assert [word for word in ("olga", "grace", "tok_ok") if word in text] == [], view

@@ -29,6 +29,8 @@ from tests.integration.edge.servers import HTTP_OPTIONS
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import MIGRATIONS, open_orders
 from tests.redis_namespace import NAMESPACE
+from tests.signed_in import sign_in
+from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
@@ -50,13 +52,7 @@ async def url(make_database: DatabaseFactory) -> str:
 
 def order_body(coordination: str) -> Mapping[str, Any]:
     lines = [{"sku": "lamp", "quantity": 2}]
-    return {
-        "customer_id": "ada",
-        "lines": lines,
-        "card_token": "tok_ok",
-        "ship_to": ADDRESS,
-        "coordination": coordination,
-    }
+    return {"lines": lines, "card_token": "tok_ok", "ship_to": ADDRESS, "coordination": coordination}
 
 
 async def post_order(http: httpx.AsyncClient, coordination: str, prefer: str = "") -> httpx.Response:
@@ -83,14 +79,15 @@ async def test_naive_orders_are_rejected_unless_allowed(url: str) -> None:
         assert (response.status_code, response.json()["code"]) == (400, "naive-not-allowed")
         request = order_pb2.PlaceOrderRequest(
             idempotency_key="key",
-            customer_id="ada",
             lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
             card_token="tok_ok",
             ship_to=kernel_pb2.Address(**ADDRESS),
             coordination=NAIVE,
         )
         with pytest.raises(InvalidRequestError) as raised:
-            await call_unary(order_pb2_grpc.OrderServiceStub(channel).PlaceOrder, request, WAIT_TIMEOUT_SECONDS)
+            await call_unary(
+                order_pb2_grpc.OrderServiceStub(sign_in(channel, "ada")).PlaceOrder, request, WAIT_TIMEOUT_SECONDS
+            )
         assert raised.value.code == "naive-not-allowed"
 
 
@@ -145,11 +142,7 @@ async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -
         assert (rejected.status_code, rejected.json()["code"]) == (429, "overloaded")
         assert int(rejected.headers["Retry-After"]) >= 1
         with pytest.raises(OverloadedError) as error:
-            await call_unary(
-                order_pb2_grpc.OrderServiceStub(channel).PlaceOrder,
-                grpc_request("other", "grace"),
-                WAIT_TIMEOUT_SECONDS,
-            )
+            await place_over_grpc(channel, "grace")
         assert error.value.retry_after_seconds
         async with open_orders(url, second=True) as orders:
             assert len(await orders.rows("SELECT DISTINCT stream_id FROM events")) == 2
@@ -179,11 +172,15 @@ async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch
         rejected = await post_order(http, ORCHESTRATED)
         assert (rejected.status_code, rejected.json()["code"]) == (429, "rate-limited")
         assert 1 <= int(rejected.headers["Retry-After"]) <= 3600 and "RateLimit" in rejected.headers
-        stub = order_pb2_grpc.OrderServiceStub(channel)
         with pytest.raises(OverloadedError) as error:
-            await call_unary(stub.PlaceOrder, grpc_request("again", "ada"), WAIT_TIMEOUT_SECONDS)
+            await place_over_grpc(channel, "ada")
         assert error.value.code == "rate-limited"
-        await call_unary(stub.PlaceOrder, grpc_request("other", "grace"), WAIT_TIMEOUT_SECONDS)
+        await place_over_grpc(channel, "grace")
+        # Another token of the same user has the same quota.
+        http.headers.update(bearer("grace", "staff"))
+        assert (await post_order(http, TCC)).status_code == 429
+        http.headers.update(bearer("linus"))
+        assert (await post_order(http, TCC)).status_code == 202
 
 
 async def test_an_invalid_order_uses_no_quota_and_each_error_is_reported_once(url: str) -> None:
@@ -202,11 +199,12 @@ async def test_retry_returns_the_same_order_and_holds_no_slot(url: str) -> None:
         assert (await post_order(http, ORCHESTRATED)).status_code == 202
 
 
-def grpc_request(key: str, customer_id: str) -> order_pb2.PlaceOrderRequest:
-    return order_pb2.PlaceOrderRequest(
-        idempotency_key=key,
-        customer_id=customer_id,
+async def place_over_grpc(channel: grpc.aio.Channel, customer_id: str) -> None:
+    request = order_pb2.PlaceOrderRequest(
+        idempotency_key="grpc",
         lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
         card_token="tok_ok",
         ship_to=kernel_pb2.Address(**ADDRESS),
     )
+    stub = order_pb2_grpc.OrderServiceStub(sign_in(channel, customer_id))
+    await call_unary(stub.PlaceOrder, request, WAIT_TIMEOUT_SECONDS)

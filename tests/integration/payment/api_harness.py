@@ -10,8 +10,11 @@ import httpx
 
 from payment.main import service
 from shop.payment.v1 import payment_pb2_grpc
+from shop.scopes import PAYMENTS
 from tests.card_encryption_keys import PRIVATE_KEY
+from tests.integration.psp.api_harness import API_KEY
 from tests.running_service import run_service
+from tests.signed_in import sign_in
 
 # The payment provider's response delay for the card `tok_slow`.
 SLOW_CARD_DELAY_SECONDS = 0.6
@@ -21,10 +24,13 @@ SHORT_RESPONSE_TIMEOUT_SECONDS = 0.25
 
 @dataclass(frozen=True, slots=True)
 class PaymentApiClients:
+    """Clients that are signed in as staff. `channel` is the internal port, and `public_channel` has no token."""
+
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
     channel: grpc.aio.Channel
+    public_channel: grpc.aio.Channel
     database_url: str
 
 
@@ -34,9 +40,16 @@ async def serve_payment(database_url: str, psp_url: str, **options: Any) -> Asyn
 
     The batch response timeout defaults to 10 seconds, so that a busy machine still returns final results.
     """
-    options = {"batch_response_timeout_seconds": 10.0, "card_private_keys": PRIVATE_KEY, **options}
+    options = {
+        "batch_response_timeout_seconds": 10.0,
+        "card_private_keys": PRIVATE_KEY,
+        "psp_api_key": API_KEY,
+        **options,
+    }
     async with (
         run_service(service, database_url, peers={"psp": psp_url}, **options) as running,
-        running.grpc() as channel,
+        running.grpc() as public,
+        running.grpc("internal") as internal,
     ):
-        yield PaymentApiClients(running.http, payment_pb2_grpc.PaymentServiceStub(channel), channel, database_url)
+        stub = payment_pb2_grpc.PaymentServiceStub(sign_in(public, "ada", PAYMENTS))
+        yield PaymentApiClients(running.http, stub, internal, public, database_url)

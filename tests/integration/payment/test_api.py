@@ -12,6 +12,7 @@ from dockyard.http import encode_page_token
 from dockyard.participant.retention import start_key_purge
 from dockyard.runtime import generate_key_pair
 from dockyard.v1 import participant_pb2
+from payment import handlers
 from payment.domain import derive_payment_id
 from payment.models import Base
 from payment.service import MIGRATIONS, service
@@ -24,6 +25,7 @@ from tests.integration.edge.servers import closed_port
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
 from tests.participant_commands import make_command, send_batch
 from tests.running_service import rows
+from tests.signed_in import called_by
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 DO, UNDO, CONFIRM = (
@@ -70,7 +72,7 @@ async def test_a_charge_over_rest_is_made_once_and_can_be_read(
     assert created.status_code == replayed.status_code == 201
     body = created.json()
     assert body == replayed.json() == (await payment.http.get(f"/v1/payments/{body['payment_id']}")).json()
-    assert (body["status"], body["transaction_id"]) == ("charged", "key:k")
+    assert body["status"] == "charged"
     assert "card_token" not in body
     assert await provider_net_amounts(psp) == [4900]
 
@@ -131,7 +133,7 @@ async def test_the_models_match_the_migrations(make_database: DatabaseFactory) -
 
 async def test_default_transaction_id_can_be_used_for_the_refund(payment: PaymentApiClients) -> None:
     created = await post(payment, "/v1/payments", payment_body(), key="8e03978e-40d5")
-    refund = await post(payment, "/v1/transactions/key:8e03978e-40d5/refund", key="r")
+    refund = await post(payment, f"/v1/transactions/{created.json()['transaction_id']}/refund", key="r")
     assert refund.json()["payment_id"] == created.json()["payment_id"]
 
 
@@ -142,10 +144,12 @@ async def test_default_transaction_id_can_be_used_for_the_refund(payment: Paymen
 async def test_decline_is_replayed_on_retry(payment: PaymentApiClients, card: str, code: str) -> None:
     for _ in range(2):
         assert parse_problem(await post(payment, "/v1/payments", payment_body(card))) == (409, code)
-    declined = await payment.http.get(f"/v1/payments/{derive_payment_id('key:k', 'charge')}")
+    with called_by("ada"):
+        transaction_id = handlers.charge.transaction_id_for("k")
+    declined = await payment.http.get(f"/v1/payments/{derive_payment_id(transaction_id, 'charge')}")
     assert (declined.json()["status"], declined.json()["decline_code"]) == ("declined", code)
-    refund = await post(payment, "/v1/transactions/key:k/refund", key="r")
-    assert refund.json() == {"transaction_id": "key:k", "payment_id": "", "amount": None}
+    refund = await post(payment, f"/v1/transactions/{transaction_id}/refund", key="r")
+    assert refund.json() == {"transaction_id": transaction_id, "payment_id": "", "amount": None}
 
 
 @pytest.mark.parametrize("card", ["tok_slow", "tok_flaky", "tok_lost_response", "tok_rate_limited"])
@@ -195,10 +199,6 @@ INVALID_PATHS = (
     "/v1/accounts/ada/postings?page_size=201",
     "/v1/accounts/ada/postings?page_token=!",
     "/v1/accounts/ada/postings?page_token=AA",
-    *(
-        f"/v1/accounts/ada/postings?page_token={encode_page_token(cursor, 'postings', 'ada')}"
-        for cursor in ("x", "1" * 30)
-    ),
     "/v1/payments/%00",
     f"/v1/payments/{'x' * 65}",
 )
@@ -206,7 +206,9 @@ INVALID_PATHS = (
 
 async def test_invalid_path_or_query_is_rejected(payment: PaymentApiClients) -> None:
     await post(payment, "/v1/payments", payment_body())
-    for path in INVALID_PATHS:
+    with called_by("ada"):
+        tokens = [encode_page_token(cursor, "postings", "ada") for cursor in ("x", "1" * 30)]
+    for path in (*INVALID_PATHS, *(f"/v1/accounts/ada/postings?page_token={token}" for token in tokens)):
         assert (await payment.http.get(path)).status_code in {400, 422}, path
 
 
@@ -423,3 +425,14 @@ async def test_commands_are_in_doubt_while_the_provider_is_unreachable(make_data
             assert (await execute_batch(payment, build_command("t1")))[0].endswith(" IN_DOUBT")
             assert (await execute_batch(payment, build_command("t1", UNDO)))[0].endswith(" IN_DOUBT")
             assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (504, "provider-unreachable")
+
+
+async def test_a_refused_api_key_is_an_outage_and_not_a_decline(
+    make_database: DatabaseFactory, psp: httpx.AsyncClient
+) -> None:
+    database = await make_database("payment", MIGRATIONS)
+    async with serve_payment(database, str(psp.base_url), psp_api_key="revoked") as payment:
+        assert (await execute_batch(payment, build_command("t1")))[0].startswith("provider-busy ")
+    async with serve_payment(database, str(psp.base_url)) as payment:
+        assert await execute_batch(payment, build_command("t1")) == ["charged"]
+    assert await provider_net_amounts(psp) == [4900]

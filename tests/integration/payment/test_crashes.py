@@ -28,12 +28,15 @@ from payment.service import MIGRATIONS
 from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
+from shop.scopes import PAYMENTS
 from tests.card_encryption_keys import PRIVATE_KEY
 from tests.conftest import DatabaseFactory
 from tests.forked_service import ForkedService
+from tests.integration.psp.api_harness import API_KEY
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.participant_commands import make_command, send_batch
 from tests.running_service import rows
+from tests.tokens import AUTH_SETTINGS, bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 RECOVERY_TIMEOUT_SECONDS = 60.0
@@ -109,7 +112,7 @@ class PaymentCrashHarness:
 
     async def _post(self, path: str, bodies: Sequence[Mapping[str, Any] | None]) -> list[int]:
         async with httpx.AsyncClient(
-            base_url=self.payment.url, timeout=WAIT_TIMEOUT_SECONDS, trust_env=False
+            base_url=self.payment.url, timeout=WAIT_TIMEOUT_SECONDS, trust_env=False, headers=bearer("sam", PAYMENTS)
         ) as client:
             return await asyncio.gather(*(_post_for_status(client, path, body) for body in bodies))
 
@@ -177,13 +180,14 @@ async def _post_for_status(client: httpx.AsyncClient, path: str, body: Mapping[s
 async def stack(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterator[PaymentCrashHarness]:
     psp_database = await make_database("psp", PSP_MIGRATIONS)
     payment_database = await make_database("payment", MIGRATIONS)
-    psp = _build_process("psp", tmp_path, database_url=psp_database)
+    psp = _build_process("psp", tmp_path, database_url=psp_database, api_key=API_KEY)
     grpc_port = str(free_port())
     payment = _build_process(
         "payment",
         tmp_path,
         database_url=payment_database,
-        grpc_port=grpc_port,
+        internal_grpc_port=grpc_port,
+        psp_api_key=API_KEY,
         peers=json.dumps({"psp": psp.url}),
         card_private_keys=PRIVATE_KEY,
         # Recovery must not resume payments from an earlier crash, unless a test overrides this setting.
@@ -198,6 +202,7 @@ async def stack(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterator
 def _build_process(name: str, log_dir: Path, **settings: str) -> CrashableServiceProcess:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
+    settings |= {key: value if isinstance(value, str) else json.dumps(value) for key, value in AUTH_SETTINGS.items()}
     environ = {f"DOCKYARD_{name.upper()}_{field.upper()}": value for field, value in settings.items()}
     environ[f"DOCKYARD_{name.upper()}_HTTP_PORT"] = str(port)
     environ[f"DOCKYARD_{name.upper()}_ADMIN_HTTP_PORT"] = str(free_port())

@@ -20,7 +20,7 @@ from shop.payment.v1.payment_pb2 import Charged
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
-from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
+from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, serve_psp
 from tests.tracing import in_trace
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -53,7 +53,7 @@ async def open_provider(
     # Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
     breaker = CircuitBreaker("payment provider", BREAKER_CONFIG, ManualClock())
     policy = CallPolicy("payment provider", InstantSleepClock(), breaker=breaker, calls_max=in_flight_max)
-    provider = PaymentProvider(url, timeout_seconds, policy)
+    provider = PaymentProvider(url, API_KEY, timeout_seconds, policy)
     try:
         yield provider
     finally:
@@ -396,3 +396,10 @@ async def test_rejected_proxy_tunnel_is_unavailable(monkeypatch: pytest.MonkeyPa
         with pytest.raises(UnavailableError) as error:
             await charge_at("https://cards.invalid")
     assert error.value.code == "provider-unreachable"
+
+
+async def test_an_echoed_api_key_is_removed_from_the_error() -> None:
+    async with serve_stub(respond_with("401 Unauthorized", f'{{"detail": "invalid key {API_KEY}"}}')) as url:
+        with pytest.raises(UnavailableError) as error:
+            await charge_at(url)
+    assert error.value.message == "the payment provider returned 401 invalid key …"

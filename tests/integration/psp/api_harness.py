@@ -1,5 +1,6 @@
 """Test harness that serves psp, the simulated payment provider, on a real database and a real socket."""
 
+import secrets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -9,17 +10,26 @@ from dockyard.runtime import Clock
 from psp.main import service
 from psp.service import MIGRATIONS, PspSettings
 from tests.integration.edge.servers import serve_http
+from tests.tokens import AUTH_SETTINGS
 
-__all__ = ["MIGRATIONS", "serve_psp"]
+__all__ = ["API_KEY", "MIGRATIONS", "serve_psp"]
+
+API_KEY = secrets.token_urlsafe(32)
 
 
 @asynccontextmanager
 async def serve_psp(
     database_url: str, slow_delay_seconds: float = 0.0, clock: Clock | None = None
 ) -> AsyncIterator[httpx.AsyncClient]:
-    """Run the simulated payment provider and yield an HTTP client for it. Its data remains after it stops."""
+    """Run the simulated payment provider and yield an HTTP client with its API key. Its data remains afterwards."""
     settings = PspSettings(
-        database_url=database_url, http_port=1, admin_http_port=1, slow_card_delay_seconds=slow_delay_seconds
+        database_url=database_url,
+        http_port=1,
+        admin_http_port=1,
+        slow_card_delay_seconds=slow_delay_seconds,
+        api_key=API_KEY,
+        **AUTH_SETTINGS,
     )
     async with service.running(settings, clock=clock), serve_http(service.app) as client:
+        client.headers["X-API-Key"] = API_KEY
         yield client

@@ -14,7 +14,8 @@ from psp.domain import FAILING_ATTEMPTS, SimulatedBehaviour, choose_behaviour
 from psp.models import Base
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
+from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, serve_psp
+from tests.tokens import bearer
 from tests.waiting import until
 
 
@@ -363,3 +364,19 @@ async def test_openapi_documents_the_charge_request(psp: httpx.AsyncClient) -> N
     assert document["paths"]["/v1/charges"]["post"]["parameters"][0]["name"] == "Idempotency-Key"
     schema = document["components"]["schemas"]["ChargeIn"]
     assert set(schema["required"]) == {"amount_minor", "currency", "card_token", "reference"}
+
+
+async def test_every_route_needs_the_api_key(psp: httpx.AsyncClient, caplog: pytest.LogCaptureFixture) -> None:
+    paths = (await psp.get("/openapi.json")).json()["paths"]
+    routes = [(method, path) for path in paths if path.startswith("/v1") for method in paths[path]]
+    del psp.headers["X-API-Key"]
+    wrong_keys = [b"", API_KEY[:-1].encode(), f"{API_KEY}x".encode(), "é".encode()]
+    credentials: list[Any] = [{}, bearer("ada", "staff", "operator"), *({"X-API-Key": key} for key in wrong_keys)]
+
+    for method, path in routes:
+        for headers in credentials:
+            response = await psp.request(method, path, headers=headers)
+            assert parse_problem(response) == (401, "unauthenticated"), (method, path, headers)
+            assert response.headers["WWW-Authenticate"] == "APIKey"
+            assert API_KEY[:-1] not in response.text + caplog.text
+    assert ("post", "/v1/charges") in routes

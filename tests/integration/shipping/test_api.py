@@ -3,12 +3,15 @@
 import pytest
 
 from dockyard import ExecutionMode
-from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, NotFoundError
+from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, NotFoundError, PermissionDeniedError
 from dockyard.grpc.client import call_unary
+from shop.scopes import CARRIERS, DISPATCH, STAFF
 from shop.shipping.v1 import shipping_pb2 as pb
 from shop.shipping.v1.shipping_pb2_grpc import ShippingServiceStub
-from tests.integration.shipping.harness import address, book, confirm, confirm_order
-from tests.running_service import RunningService
+from tests.integration.shipping.harness import address, book, confirm, confirm_order, status
+from tests.running_service import RunningService, together
+from tests.signed_in import sign_in
+from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS as TIMEOUT
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
@@ -25,7 +28,7 @@ async def test_carriers_are_created_and_paged(shipping: RunningService) -> None:
     first = (await shipping.http.get("/v1/carriers", params={"page_size": 1})).json()
 
     async with shipping.grpc() as channel:
-        stub = ShippingServiceStub(channel)
+        stub = ShippingServiceStub(sign_in(channel, "ada", STAFF))
         second = await stub.ListCarriers(pb.ListCarriersRequest(page_token=first["next_page_token"]))
         for used_key, error in (("k", IdempotencyKeyReusedError), ("new", InvalidRequestError)):
             with pytest.raises(error):
@@ -41,7 +44,7 @@ async def test_shipment_is_booked_once_and_dispatched(shipping: RunningService) 
     await confirm_order("t1")
 
     async with shipping.grpc() as channel:
-        stub = ShippingServiceStub(channel)
+        stub = ShippingServiceStub(sign_in(channel, "ada", STAFF))
         again = await stub.BookShipment(pb.BookShipmentRequest(transaction_id="t1", address=address()))
         request = pb.DispatchShipmentRequest(idempotency_key="d", shipment_id=shipment["shipment_id"])
         dispatched = (await stub.DispatchShipment(request)).shipment
@@ -53,13 +56,15 @@ async def test_shipment_is_booked_once_and_dispatched(shipping: RunningService) 
     assert (dispatched.status, dispatched.ship_date) == (pb.SHIPMENT_STATUS_DISPATCHED, "2026-02-01")
 
 
-async def test_booking_without_a_transaction_id_is_cancelled_by_its_key(shipping: RunningService) -> None:
+async def test_booking_without_a_transaction_id_is_cancelled_by_the_generated_one(shipping: RunningService) -> None:
     shipment = (await shipping.http.post("/v1/shipments", json={"address": ADDRESS}, headers=key("k"))).json()
-    cancelled = (await shipping.http.post("/v1/bookings/key:k/cancel", headers=key("c"))).json()
+    cancelled = (await shipping.http.post(f"/v1/bookings/{shipment['transaction_id']}/cancel", headers=key("c"))).json()
     async with shipping.grpc() as channel:
-        unknown = await ShippingServiceStub(channel).CancelBooking(pb.CancelBookingRequest(transaction_id="t9"))
+        unknown = await ShippingServiceStub(sign_in(channel, "ada", STAFF)).CancelBooking(
+            pb.CancelBookingRequest(transaction_id="t9")
+        )
 
-    assert cancelled == {"transaction_id": "key:k", "shipment_id": shipment["shipment_id"]}
+    assert cancelled == {"transaction_id": shipment["transaction_id"], "shipment_id": shipment["shipment_id"]}
     assert unknown.cancelled.shipment_id == ""
 
 
@@ -71,3 +76,35 @@ async def test_trail_describes_a_held_slot(shipping: RunningService) -> None:
 
     assert [event["description"] for event in trail["events"]] == ["shipping slot held", "booking confirmed"]
     assert [(hold["description"], hold["until"] is not None) for hold in trail["holds"]] == [("capacity held", True)]
+
+
+@pytest.mark.parametrize("scope", [CARRIERS, DISPATCH])
+async def test_carriers_and_dispatch_have_separate_scopes(shipping: RunningService, scope: str) -> None:
+    paths = (await shipping.http.get("/openapi.json")).json()["paths"]
+    for path in (path for path in paths if path.startswith("/v1") and not path.endswith("/trail")):
+        for verb in paths[path]:
+            response = await shipping.http.request(verb, path, headers=bearer("sam", scope))
+            assert (response.status_code != 403) == (("carriers" in path) == (scope == CARRIERS)), (verb, path)
+
+    async with shipping.grpc() as channel:
+        stub = ShippingServiceStub(sign_in(channel, "sam", scope))
+        for method in pb.DESCRIPTOR.services_by_name["ShippingService"].methods:
+            (outcome,) = await together(
+                call_unary(getattr(stub, method.name), getattr(pb, method.input_type.name)(), TIMEOUT)
+            )
+            is_allowed = not isinstance(outcome, PermissionDeniedError)
+            assert is_allowed == (("Carrier" in method.name) == (scope == CARRIERS)), method.name
+
+
+async def test_staff_cannot_cancel_an_orders_booking_directly(shipping: RunningService) -> None:
+    order_id = shipping.context.ids.new("ord")
+    await book(shipping, order_id)
+
+    response = await shipping.http.post(f"/v1/bookings/{order_id}/cancel", headers=key("c"))
+    async with shipping.grpc() as channel:
+        stub = ShippingServiceStub(sign_in(channel, "ada", STAFF))
+        with pytest.raises(PermissionDeniedError, match="coordinator"):
+            await call_unary(stub.CancelBooking, pb.CancelBookingRequest(transaction_id=order_id), TIMEOUT)
+
+    assert (response.status_code, response.json()["code"]) == (403, "coordinated-transaction")
+    assert await status(shipping, order_id) == "booked"

@@ -182,9 +182,9 @@ def list_closing_calls(target: SagaTarget, decision: Decision) -> list[LocalCall
     return [step.compensation for step in reversed(steps) if isinstance(step.compensation, LocalCall)]
 
 
-def get_closing_failure(request: OperatorRequest, target: SagaTarget) -> Failure:
+def get_closing_failure(target: SagaTarget) -> Failure:
     """Return the failure that the local compensations of a closed saga see."""
-    return Failure(target.state.undo.code if target.state.undo else FORCE_CLOSED, request.justification)
+    return Failure(target.state.undo.code if target.state.undo else FORCE_CLOSED, "closed by an operator")
 
 
 def expect_after_skip(target: SagaTarget, step_name: str) -> list[ExpectedEffect]:

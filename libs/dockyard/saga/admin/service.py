@@ -183,7 +183,7 @@ class TransactionAdmin:
         if isinstance(entry, Skipped):
             return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
         if request.action_type is OperatorActionType.COMPENSATE:
-            await self._runtime.abort(tx, saga_id, Failure(rules.COMPENSATED_BY_OPERATOR, request.justification))
+            await self._runtime.abort(tx, saga_id, Failure(rules.COMPENSATED_BY_OPERATOR, "aborted by an operator"))
         if request.action_type is OperatorActionType.CLOSE:
             await _close(tx, request, target, decision)
             tx.after_commit(partial(self._runtime.announce_close, saga_id))
@@ -262,7 +262,7 @@ async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, 
     instance = target.stored.instance
     run = target.saga.new_run(instance.saga_id, instance.input, target.state.results)
     if not target.completes(decision):
-        run = run.failed_with(rules.get_closing_failure(request, target))
+        run = run.failed_with(rules.get_closing_failure(target))
         await decisions.record(tx.connection, {instance.saga_id: Decision.ABORT})
     for call in rules.list_closing_calls(target, decision):
         (outcome,) = await run_local_calls(tx.unit, [LocalWork(call, run, tx.traceparent)])

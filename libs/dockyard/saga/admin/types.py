@@ -62,7 +62,7 @@ class OperatorRequest:
         action_type: The requested action.
         transaction_id: The transaction to act on.
         operator: The subject of the operator's token, for the audit log.
-        justification: The reason, for the audit log.
+        justification: The reason, for the audit log. Keep it out of data that the service's users can read.
         step: The step to skip. Empty selects the step that is stuck.
         evidence: The operator's evidence that the step was done by hand, or that nothing is left to do.
         force: Act even if steps are outstanding or the participants' records contradict the evidence.
