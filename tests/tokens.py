@@ -17,7 +17,9 @@ PEER_METADATA = (("authorization", f"Bearer {PEER_SECRET}"),)
 
 def bearer(subject: str, *scopes: str) -> dict[str, str]:
     """Return the HTTP header of a user."""
-    return {"authorization": f"Bearer {ISSUER.issue(subject, scopes)}"}
+    # Issued at the epoch, so that it is also valid for a service whose manual clock is in the past.
+    token = ISSUER.issue(subject, scopes, claims={"iat": 0})
+    return {"authorization": f"Bearer {token}"}
 
 
 def metadata(subject: str, *scopes: str) -> tuple[tuple[str, str], ...]:
