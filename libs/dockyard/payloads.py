@@ -1,11 +1,11 @@
 """Serialisation of requests, results and events, which may be protobuf messages or Python data classes."""
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from contextlib import contextmanager
 from functools import cache
 from types import NoneType
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 import pydantic
@@ -104,3 +104,16 @@ class Codec(Generic[T]):
 def codec_for(payload_type: type[Any] | None) -> Codec[Any]:
     """Return the shared codec of a type."""
     return Codec(payload_type)
+
+
+def contains_set(annotation: Any, parents: tuple[Any, ...] = ()) -> bool:
+    """Return whether a type is a set, or has one among its fields or type arguments at any depth."""
+    base, children = get_origin(annotation) or annotation, list(get_args(annotation))
+    if isinstance(base, type) and base not in parents:
+        if issubclass(base, Set):
+            return True
+        if issubclass(base, pydantic.BaseModel):
+            children += [field.annotation for field in base.model_fields.values()]
+        elif dataclasses.is_dataclass(base) or issubclass(base, msgspec.Struct):
+            children += get_type_hints(base).values()
+    return any(contains_set(child, (*parents, base)) for child in children)

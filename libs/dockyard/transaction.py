@@ -61,7 +61,10 @@ class Transaction:
 
     @property
     def session(self) -> AsyncSession:
-        """A SQLAlchemy session in this transaction. Do not commit or roll it back: return or raise instead."""
+        """A SQLAlchemy session in this transaction. Do not commit or roll it back: return or raise instead.
+
+        Rolling back `session.begin_nested()` undoes only SQL. It keeps published and recorded events.
+        """
         return self.unit.connection.session
 
     @property

@@ -98,7 +98,8 @@ class Projection:
     async def rebuild(self, key: str) -> RebuildProgress:
         """Replay events into new tables for a few seconds at most, while the old tables serve queries.
 
-        Repeat the call with the same idempotency `key`, on any replica, until the result's `is_done` is true.
+        Repeat the call with the same idempotency `key`, on any replica, until the result's `is_done` is true. The new
+        tables do not get the triggers or row-level security policies of the old ones.
 
         Raises:
             ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, or a table
