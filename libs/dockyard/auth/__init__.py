@@ -13,9 +13,10 @@ Every route and gRPC method declares who may call it. A service with an undeclar
     @service.app.get("/hotels", dependencies=[Security(anonymous)])
     async def list_hotels() -> list[HotelOut]: ...
 
-A dependency on any other FastAPI security scheme, such as `APIKeyHeader`, also counts as a declaration.
+A dependency on any other FastAPI security scheme, such as `APIKeyHeader`, also counts as a declaration. Such a scheme
+only reads the credential: your own dependency must verify it.
 
-**gRPC.** Decorate each method, and get the caller from `current_caller`. The decorators can be combined::
+**gRPC.** Decorate each method, and get the caller from `current_caller`. `allow_services` can be added::
 
     class TripServicer(trips_pb2_grpc.TripServiceServicer):
         @allow_users("staff:trips")

@@ -46,12 +46,12 @@ def allow_users(*scopes: str) -> Callable[[F], F]:
     """
     if not all(isinstance(scope, str) for scope in scopes):
         raise TypeError("`allow_users` takes scopes: write `@allow_users()` to allow any user")
-    return lambda method: _extend_rule(method, user_scopes=scopes)
+    return lambda method: _allow_clients(method, user_scopes=scopes)
 
 
 def allow_anyone(method: F) -> F:
     """Allow any client to call a gRPC method, without a token."""
-    return _extend_rule(method, anyone=True)
+    return _allow_clients(method, anyone=True)
 
 
 def allow_services(method: F) -> F:
@@ -80,6 +80,12 @@ def find_undeclared_methods(rules: Mapping[str, AccessRule]) -> Iterator[str]:
 
 def _get_rule(method: object) -> AccessRule:
     return getattr(method, _RULE_ATTRIBUTE, AccessRule())
+
+
+def _allow_clients(method: F, **changes: Any) -> F:
+    if _get_rule(method).allows_clients:
+        raise TypeError(f"{method.__name__} already has `@allow_users` or `@allow_anyone`: use only one of them, once")
+    return _extend_rule(method, **changes)
 
 
 def _extend_rule(method: F, **changes: Any) -> F:

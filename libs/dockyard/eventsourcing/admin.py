@@ -8,7 +8,7 @@ from fastapi import APIRouter, Depends, Path
 from pydantic import Field
 
 from dockyard.auth.grpc_rules import allow_users
-from dockyard.auth.identity import OPERATOR, OPERATOR_READ
+from dockyard.auth.identity import OPERATOR, OPERATOR_READ, current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.errors import NotFoundError
@@ -18,10 +18,13 @@ from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 from dockyard.runtime.request_context import callers_key
+from dockyard.telemetry.logs import get_logger
 from dockyard.v1 import projections_pb2, projections_pb2_grpc
 from dockyard.validation import IDEMPOTENCY_KEY
 
 PROJECTION_SERVICE = projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name
+
+log = get_logger(__name__)
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -126,4 +129,5 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
     async def _rebuild(self, name: str, key: str) -> RebuildProgress:
         if name not in self._projections:
             raise NotFoundError(f"projection {name[:64]} not found; the service has {', '.join(self._projections)}")
+        log.info("projection rebuild requested", extra={"projection": name, "operator": current_caller().subject})
         return await self._projections[name].rebuild(callers_key(key))

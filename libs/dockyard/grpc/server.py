@@ -114,9 +114,11 @@ class _Interceptor(grpc.aio.ServerInterceptor):
         return wrapped
 
     async def _check_access(self, method: str, context: Context) -> None:
-        """Authorise a call, and record its caller in the request context."""
+        """Authorise a call, and record its caller in the request context. Only a service can raise the priority."""
         if method.partition("/")[0] not in OPEN_SERVICES:
-            set_request_context(replace(current_request(), caller=await self._authorise(method, context)))
+            caller, request = await self._authorise(method, context), current_request()
+            priority = request.priority if caller and caller.is_service else max(request.priority, self._priority)
+            set_request_context(replace(request, caller=caller, priority=priority))
 
 
 def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
@@ -243,7 +245,7 @@ def create_server(
         add_servicers: Registers the servicers on the server.
         authorise: Runs before every call, except health checks and reflection.
         connection_options: Port sharing and the maximum connection age.
-        priority: The priority of calls that do not specify one.
+        priority: The priority of calls that do not specify one. A user or an anonymous client can only lower it.
         request_bytes_max: The size limit for a request message.
 
     Returns:

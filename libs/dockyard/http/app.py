@@ -12,6 +12,7 @@ import msgspec
 from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response, Security
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
+from opentelemetry import trace
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
@@ -186,6 +187,9 @@ class _ContextAndMetricsMiddleware:
             await self._app(scope, receive, send)
             return
         started_at = _monotonic()
+        if b"access_token" in scope.get("query_string", b""):
+            # Such a token (RFC 6750 §2.3) is not accepted, but it is valid, and FastAPI puts the query into the span.
+            trace.get_current_span().set_attribute("url.query", "REDACTED")
         request = _build_request_context(scope, self._priority, started_at)
         with use_context(new_unsampled_context()) if _is_probe(scope) else nullcontext(), use_request_context(request):
             status = await self._serve(scope, receive, send)

@@ -161,7 +161,6 @@ class ServiceSettings(DatabaseSettings):
     )
     auth_jwks_url: str = Field(
         default="",
-        pattern=r"^(https?://.+)?$",
         description="URL of the issuer's keys. If empty, it is read from the issuer's discovery document.",
     )
     auth_algorithms: str = Field(
@@ -343,7 +342,7 @@ class ServiceSettings(DatabaseSettings):
             raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
         return namespace
 
-    @field_validator("auth_issuer")
+    @field_validator("auth_issuer", "auth_jwks_url")
     @classmethod
     def _require_secure_issuer(cls, url: str) -> str:
         if url and not is_secure_url(url):

@@ -94,6 +94,7 @@ async def test_claims_and_type_are_settings(issuer: Issuer, database_url: str, c
     [
         ({"auth_issuer": "https://id.example", "auth_development_key": ISSUER.public_key}, "not allowed together"),
         ({"auth_issuer": "http://id.example"}, "must be the https URL"),
+        ({"auth_jwks_url": "http://id.example/keys"}, "must be the https URL"),
         ({"auth_algorithms": "RS256,HS256"}, "auth_algorithms"),
         ({"auth_algorithms": "none"}, "auth_algorithms"),
         ({"peer_secrets": {"trips": "short"}}, "peer_secrets"),

@@ -191,7 +191,8 @@ async def test_rebuild_refuses_a_table_with_an_explicit_schema(url: str) -> None
             await rebuild(projection)
 
 
-async def test_admin_api_lists_and_rebuilds_projections(trips: TripService) -> None:
+async def test_admin_api_lists_and_rebuilds_projections(trips: TripService, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
     await book(trips, "a", 1)
     progress = {"position": 3, "newest": 3, "quarantined_streams": 0}
     async with httpx.AsyncClient(transport=httpx.ASGITransport(trips.service.admin_app), base_url="http://t") as admin:
@@ -208,3 +209,4 @@ async def test_admin_api_lists_and_rebuilds_projections(trips: TripService) -> N
             pass
         assert body == {"is_done": True, **progress}
         assert (await admin.post("/v1/projections/unknown/rebuild")).status_code == 404
+    assert {vars(record)["operator"] for record in caplog.records if "operator" in vars(record)} == {"olga"}

@@ -1,0 +1,74 @@
+"""Tests of what a client cannot achieve with its request's metadata, and of rules that would contradict each other."""
+
+from collections.abc import Callable
+from typing import Any
+
+import grpc
+import pytest
+from fastapi import APIRouter
+from google.protobuf.empty_pb2 import Empty
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+from dockyard.auth import Caller, allow_anyone, allow_users
+from dockyard.grpc.client import create_channel
+from dockyard.grpc.server import create_server
+from dockyard.http.app import create_app
+from dockyard.runtime.request_context import Priority, current_request
+from shop.inventory.v1 import inventory_pb2
+from tests.integration.edge.servers import serve_http
+
+SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
+
+
+@pytest.mark.parametrize(
+    ("caller", "highest"),
+    [(None, Priority.NORMAL), (Caller("ada"), Priority.NORMAL), (Caller("order", is_service=True), Priority.CRITICAL)],
+)
+async def test_only_a_service_can_raise_the_priority_of_a_grpc_call(caller: Caller | None, highest: Priority) -> None:
+    seen: list[Priority] = []
+
+    async def authorise(method: str, context: object) -> Caller | None:
+        return caller
+
+    async def record_priority(request: bytes, context: object) -> bytes:
+        seen.append(current_request().priority)
+        return Empty().SerializeToString()
+
+    def add(server: grpc.aio.Server) -> None:
+        handler = grpc.unary_unary_rpc_method_handler(record_priority, Empty.FromString)
+        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, {"Notice": handler})])
+
+    server, _ = create_server([SERVICE], add, authorise)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    try:
+        async with create_channel(f"127.0.0.1:{port}") as channel:
+            for urgency in ("u=0", "u=7"):
+                await channel.unary_unary(f"/{SERVICE}/Notice")(b"", metadata=(("priority", urgency),))
+    finally:
+        await server.stop(0)
+
+    assert seen == [highest, Priority.SHEDDABLE]
+
+
+async def test_token_in_the_query_is_not_traced(spans: InMemorySpanExporter) -> None:
+    async with serve_http(create_app("quay", "Loads ships.", APIRouter())) as client:
+        await client.get("/v1/ships?page_size=1")
+        await client.get("/v1/ships?page_size=1&access_token=secret")
+
+    queries = [(span.attributes or {}).get("url.query") for span in spans.get_finished_spans()]
+    assert queries == ["page_size=1", "REDACTED"]
+
+
+@pytest.mark.parametrize(
+    ("outer", "inner"),
+    [
+        (allow_users(), allow_users("staff")),
+        (allow_users("staff"), allow_anyone),
+        (allow_anyone, allow_users("staff")),
+    ],
+)
+def test_second_rule_for_clients_is_refused(outer: Callable[..., Any], inner: Callable[..., Any]) -> None:
+    """One of the two would be ignored, so the method would look more restricted than it is."""
+    with pytest.raises(TypeError, match="already"):
+        outer(inner(lambda: None))
