@@ -3,7 +3,7 @@
 Each mutant quotes source code and needs updating when that code changes, so only the core logic is covered.
 """
 
-from tests.mutants.definitions import barrier, domains, resilience, sagas
+from tests.mutants.definitions import access, barrier, domains, resilience, sagas
 from tests.mutants.mutant import Mutant
 
-MUTANTS: tuple[Mutant, ...] = (*barrier.MUTANTS, *sagas.MUTANTS, *resilience.MUTANTS, *domains.MUTANTS)
+MUTANTS: tuple[Mutant, ...] = (*barrier.MUTANTS, *sagas.MUTANTS, *resilience.MUTANTS, *domains.MUTANTS, *access.MUTANTS)

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
+import asyncpg
 import pytest
 
 from dockyard import ConflictError, NotFoundError, Transaction, UnavailableError, event
@@ -218,3 +219,13 @@ async def test_replicas_announce_only_the_changes_that_another_may_wait_for(
             await until(is_requested)
             await trips.confirm("awaited")
         assert "aggregate-Trip:private" not in tokens
+
+
+async def test_services_role_cannot_change_events(trips: TripService) -> None:
+    await trips.request("t1")
+
+    for statement in ("UPDATE events SET type = 'Edited'", "DELETE FROM events", "TRUNCATE events"):
+        with pytest.raises(asyncpg.InsufficientPrivilegeError):
+            await trips.rows(statement)
+
+    assert await trips.rows("SELECT type FROM events") == [("TripRequested",)]

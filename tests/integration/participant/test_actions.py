@@ -222,6 +222,31 @@ async def test_own_api_shares_idempotency_with_coordinators_and_binds_keys(hotel
     assert await free(hotels) == [10, 10]
 
 
+async def call_directly(transaction_id: str) -> list[str]:
+    """Perform and undo a reservation, as the service's own API would."""
+    calls = reserve(Rooms(), transaction_id=transaction_id, key="k1"), reserve.undo(transaction_id, key="k2")
+    return [describe(outcome) for outcome in await together(*calls)]
+
+
+async def test_own_api_cannot_change_a_sagas_transaction_before_or_after_its_action(hotels: RunningService) -> None:
+    trip_id = hotels.context.ids.new("trip")
+
+    assert await call_directly(trip_id) == ["coordinated-transaction"] * 2
+    assert await hotels.execute(RESERVE, trip_id, Rooms(), coordinator="trips") == Reservation("alpha", 1, 9)
+    assert await call_directly(trip_id) == ["coordinated-transaction"] * 2
+    assert await phases(hotels) == ["act"]
+
+    await hotels.execute(RESERVE, trip_id, None, UNDO, coordinator="trips")
+    assert await phases(hotels) == ["act", "compensate"]
+
+
+async def test_own_api_cannot_change_any_transaction_that_has_a_coordinator(hotels: RunningService) -> None:
+    await hotels.execute(RESERVE, "t1", Rooms(), coordinator="trips")
+
+    assert await call_directly("t1") == ["coordinated-transaction"] * 2
+    assert await phases(hotels) == ["act"]
+
+
 async def test_key_that_is_only_bound_to_a_transaction_has_nothing_to_undo(hotels: RunningService) -> None:
     await reserve(Rooms(), transaction_id="t1", key="k1")
 

@@ -1,0 +1,114 @@
+"""Tests that a service does not start while one of its routes or gRPC methods has no access rule."""
+
+from collections.abc import Callable
+from typing import Annotated, Any
+
+import pytest
+from fastapi import APIRouter, Depends, FastAPI, Security
+from fastapi.security import APIKeyHeader
+from starlette.responses import Response
+
+from dockyard import Service
+from dockyard.auth import Caller, allow_anyone, allow_users, anonymous, authenticate
+from dockyard.db import migrate
+from dockyard.errors import StartupError
+from dockyard.eventsourcing.admin import PROJECTION_SERVICE
+from dockyard.v1 import projections_pb2_grpc
+from tests.conftest import DatabaseFactory
+from tests.running_service import run_service
+
+
+@pytest.fixture
+async def url(make_database: DatabaseFactory) -> str:
+    url = await make_database("lamps")
+    await migrate(url)
+    return url
+
+
+async def list_lamps() -> None:
+    pass
+
+
+def include_nested_router(service: Service[Any]) -> None:
+    outer, inner = APIRouter(prefix="/v1"), APIRouter()
+    inner.get("/lamps")(list_lamps)
+    outer.include_router(inner)
+    service.app.include_router(outer)
+
+
+def declare_only_get(service: Service[Any]) -> None:
+    service.app.get("/lamps", dependencies=[Security(anonymous)])(list_lamps)
+    service.app.delete("/lamps")(list_lamps)
+
+
+UNDECLARED: dict[str, tuple[Callable[[Service[Any]], object], str]] = {
+    "route": (lambda service: service.app.get("/lamps")(list_lamps), "GET /lamps"),
+    "included router": (include_nested_router, "GET /v1/lamps"),
+    "second method": (declare_only_get, "DELETE /lamps"),
+    "hidden": (lambda service: service.app.get("/lamps", include_in_schema=False)(list_lamps), "GET /lamps"),
+    "other dependency": (
+        lambda service: service.app.get("/lamps", dependencies=[Security(list_lamps, scopes=["staff"])])(list_lamps),
+        "GET /lamps",
+    ),
+    "Starlette route": (lambda service: service.app.add_route("/lamps", lambda _: Response()), "GET HEAD /lamps"),
+    "WebSocket": (lambda service: service.app.websocket("/lamps")(list_lamps), "/lamps"),
+    "mount": (lambda service: service.app.mount("/lamps", FastAPI()), "/lamps"),
+    "admin app": (lambda service: service.admin_app.post("/lamps")(list_lamps), "POST /lamps"),
+}
+
+
+@pytest.mark.parametrize(("add_route", "name"), UNDECLARED.values(), ids=UNDECLARED)
+async def test_undeclared_route_stops_the_startup(
+    url: str, add_route: Callable[[Service[Any]], object], name: str
+) -> None:
+    service = Service("lamps")
+    add_route(service)
+
+    with pytest.raises(StartupError, match=f"nothing declares who may call {name}: add the dependency"):
+        async with run_service(service, url):
+            pass
+
+
+async def test_rule_can_come_from_a_router_a_dependency_or_another_scheme(url: str) -> None:
+    async def get_subject(caller: Annotated[Caller, Security(authenticate)]) -> str:
+        return caller.subject
+
+    service, router = Service("lamps"), APIRouter()
+    router.get("/router")(list_lamps)
+    service.app.include_router(router, dependencies=[Security(authenticate)])
+    service.app.get("/dependency", dependencies=[Depends(get_subject)])(list_lamps)
+    service.app.get("/key", dependencies=[Security(APIKeyHeader(name="X-API-Key"))])(list_lamps)
+    service.app.get("/anonymous", dependencies=[Security(anonymous)])(list_lamps)
+
+    async with run_service(service, url) as lamps:
+        del lamps.http.headers["authorization"]
+        responses = [await lamps.http.get(path) for path in ("/router", "/dependency", "/key", "/anonymous")]
+
+    assert [response.status_code for response in responses] == [401, 401, 401, 200]
+
+
+class WithInheritedMethod(projections_pb2_grpc.ProjectionServiceServicer):
+    @allow_anyone
+    async def ListProjections(self, request: Any, context: Any) -> Any:
+        pass
+
+
+class WithUndeclaredMethod(WithInheritedMethod):
+    async def RebuildProjection(self, request: Any, context: Any) -> Any:
+        pass
+
+
+@pytest.mark.parametrize(("servicer", "admin"), [(WithInheritedMethod, False), (WithUndeclaredMethod, True)])
+async def test_undeclared_grpc_method_stops_the_startup(url: str, servicer: Callable[[], Any], admin: bool) -> None:
+    service = Service("lamps")
+    register = projections_pb2_grpc.add_ProjectionServiceServicer_to_server
+    service.add_servicer(PROJECTION_SERVICE, servicer, register, admin=admin)
+
+    with pytest.raises(StartupError, match=f"who may call {PROJECTION_SERVICE}/RebuildProjection: add the decorator"):
+        async with run_service(service, url):
+            pass
+
+
+def test_allow_users_without_parentheses_is_an_error() -> None:
+    with pytest.raises(TypeError, match=r"write `@allow_users\(\)`"):
+        allow_users(list_lamps)  # type: ignore[arg-type]

@@ -1,0 +1,36 @@
+"""Deliberate bugs in the access rules of routes, gRPC methods and actions, for mutation testing."""
+
+from tests.mutants.mutant import Mutant
+
+INTERNAL_PORT_TESTS = "tests/integration/auth/test_internal_port.py"
+
+MUTANTS = (
+    Mutant(
+        "the routes of the admin API need no access rule",
+        "libs/dockyard/service/service.py",
+        ", *find_undeclared_routes(self.admin_app)]",
+        "]",
+        ("tests/integration/auth/test_declarations.py::test_undeclared_route_stops_the_startup",),
+    ),
+    Mutant(
+        "any service with a secret may send commands",
+        "libs/dockyard/auth/grpc_guards.py",
+        "(rule.callers and name in settings.callers)",
+        "rule.callers",
+        (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
+    ),
+    Mutant(
+        "gRPC streams are not authorised",
+        "libs/dockyard/grpc/stream_limits.py",
+        "await self._check_access(method, context)",
+        "pass",
+        (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
+    ),
+    Mutant(
+        "callers share idempotency keys",
+        "libs/dockyard/runtime/request_context.py",
+        "key if caller is None else caller.own_key(key)",
+        "key",
+        ("tests/integration/auth/test_callers.py::test_callers_do_not_share_idempotency_keys",),
+    ),
+)
