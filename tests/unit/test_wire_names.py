@@ -14,6 +14,8 @@ def test_every_error_class_has_a_stable_wire_name() -> None:
     assert WIRE_NAMES.keys() == STATUS_CODES.keys()
     assert list(WIRE_NAMES.values()) == [
         "invalid-request",
+        "unauthenticated",
+        "permission-denied",
         "not-found",
         "conflict",
         "request-in-progress",

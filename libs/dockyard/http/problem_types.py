@@ -225,8 +225,8 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
 _GRPC_ADVICE: Mapping[int, ErrorHandlingAdvice] = {
     code_pb2.INVALID_ARGUMENT: FIX_REQUEST,
     code_pb2.NOT_FOUND: CHECK_URL,
-    code_pb2.PERMISSION_DENIED: DO_NOT_RETRY,
-    code_pb2.UNAUTHENTICATED: DO_NOT_RETRY,
+    code_pb2.PERMISSION_DENIED: ASK_FOR_ACCESS,
+    code_pb2.UNAUTHENTICATED: GET_TOKEN,
     code_pb2.UNIMPLEMENTED: FIX_REQUEST,
 }
 _GRPC_PROBLEMS: Mapping[str, ProblemType] = {

@@ -5,8 +5,10 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
+from fastapi import Security
 
 from dockyard import NotFoundError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
+from dockyard.auth import anonymous
 from dockyard.saga import Failure
 from tests.integration.coordinator.trips import (
     ARRIVAL,
@@ -52,7 +54,7 @@ async def test_one_process_saga_needs_only_a_database(settings: ServiceSettings)
 
     sagas = service.coordinator(transfer)
 
-    @service.app.post("/transfers")
+    @service.app.post("/transfers", dependencies=[Security(anonymous)])
     async def create(body: Transfer) -> str:
         async with service.transaction() as tx:
             transfer_id = tx.new_id("transfer")

@@ -46,7 +46,7 @@ HEADER_CASES: RawHttpCases = {
     "a malformed query": (get(b"/v1/piers/7?&&==&?%&[]={}"), [200]),
     "OPTIONS *": (get(b"*", method=b"OPTIONS"), [404]),
     "no Host": (request_head(b"GET /v1/piers/7 HTTP/1.1"), [400]),
-    "no Host in HTTP/1.0": (request_head(b"GET /v1/piers/7 HTTP/1.0"), [200]),
+    "no Host in HTTP/1.0": (request_head(b"GET /v1/piers/7 HTTP/1.0"), [400]),
     "two Hosts": (get(b"/v1/piers/7", b"Host: elsewhere"), [400]),
     "a Host in UTF-8": (request_head(b"GET /v1/piers/7 HTTP/1.1", "Host: ⚓".encode()), [400]),
     "a space before the colon": (get(b"/v1/piers/7", b"Pier : north"), [400]),

@@ -352,7 +352,7 @@ async def test_large_result_set_is_split_across_messages(peer: grpc.aio.Channel)
 
 
 async def test_stream_opened_during_shutdown_is_closed() -> None:
-    streams = GrpcStreamLimiter(lambda *_: _as_awaitable(True))
+    streams = GrpcStreamLimiter(allow_all, lambda *_: _as_awaitable(True))
     streams.close()
 
     async def listen(requests: AsyncIterator[Any], _: Any) -> None:

@@ -5,46 +5,50 @@ from contextlib import asynccontextmanager
 
 import httpx
 import pytest
-from fastapi import Depends
+from fastapi import Depends, Security
 
 from dockyard import Service, ServiceSettings
+from dockyard.auth import authenticate
 from dockyard.db import migrate
 from dockyard.errors import RateLimitedError
 from dockyard.resilience import AdmissionController, admit, rate_limit
 from tests.conftest import DatabaseFactory
+from tests.tokens import AUTH_SETTINGS, bearer
 
 
 @pytest.fixture
 async def settings(make_database: DatabaseFactory) -> ServiceSettings:
     url = await make_database("trips")
     await migrate(url)
-    return ServiceSettings(database_url=url, http_port=1, admin_http_port=2)
+    return ServiceSettings(database_url=url, http_port=1, admin_http_port=2, **AUTH_SETTINGS)
 
 
 @asynccontextmanager
 async def run(service: Service[ServiceSettings], settings: ServiceSettings) -> AsyncIterator[httpx.AsyncClient]:
-    transport = httpx.ASGITransport(service.app)
-    async with service.running(settings), httpx.AsyncClient(transport=transport, base_url="http://trips") as client:
+    client = httpx.AsyncClient(
+        transport=httpx.ASGITransport(service.app), base_url="http://trips", headers=bearer("ada")
+    )
+    async with service.running(settings), client:
         yield client
 
 
 async def test_route_and_servicer_share_a_quota(settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("trips")
 
-    @service.app.get("/trips", dependencies=[Depends(rate_limit(lambda: "2/24h", key=lambda: "ada"))])
+    @service.app.get("/trips", dependencies=[Security(authenticate), Depends(rate_limit(lambda: "2/24h"))])
     async def list_trips() -> None: ...
 
     async with run(service, settings) as client:
-        await service.check_rate_limit("2/24h", "ada")
+        await service.check_rate_limit("2/24h", "user:ada")
         assert [(await client.get("/trips")).status_code for _ in range(2)] == [200, 429]
         with pytest.raises(RateLimitedError):
-            await service.check_rate_limit("2/24h", "ada")
+            await service.check_rate_limit("2/24h", "user:ada")
 
 
 async def test_admit_holds_a_slot_until_the_request_ends(settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("trips")
 
-    @service.app.get("/trips", dependencies=[Depends(admit)])
+    @service.app.get("/trips", dependencies=[Security(authenticate), Depends(admit)])
     async def count_in_flight() -> int:
         return len(service.admission.in_flight)
 
@@ -60,7 +64,7 @@ async def test_declared_controller_sheds_requests(is_early: bool, settings: Serv
         reject_early=["POST /trips"] if is_early else [],
     )
 
-    @service.app.post("/trips", dependencies=[] if is_early else [Depends(admit)])
+    @service.app.post("/trips", dependencies=[Security(authenticate), *([] if is_early else [Depends(admit)])])
     async def create_trip() -> None: ...
 
     async with run(service, settings) as client:

@@ -5,6 +5,7 @@ import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import pytest
@@ -146,6 +147,12 @@ async def test_an_action_needs_only_its_function(url: str) -> None:
             pass
 
 
+async def test_own_api_cannot_undo_a_coordinators_call(visas: Replica, consulate: Consulate) -> None:
+    await visas.send()
+    (outcome,) = await together(visas.apply.undo("t1"))
+    assert (describe(outcome), consulate.call_names) == ("coordinated-transaction", ["apply"])
+
+
 async def test_duplicates_share_one_call_that_outlives_its_caller(visas: Replica, consulate: Consulate) -> None:
     consulate.gate.clear()
     async with asyncio.TaskGroup() as group:
@@ -153,10 +160,11 @@ async def test_duplicates_share_one_call_that_outlives_its_caller(visas: Replica
         await visas.wait_for_calls("apply")
         first.cancel()
     assert (await visas.journal(), await visas.leftovers()) == (["applying"], ["call"])
-    duplicates = asyncio.gather(*(visas.apply(Application(), transaction_id="t1") for _ in range(3)))
+    apply = partial(visas.running.execute, APPLY, "t1", Application(), coordinator="trips")
+    duplicates = asyncio.gather(*(apply() for _ in range(3)))
     assert await visas.send(name="bob") == "idempotency-key-reused"
     consulate.gate.set()
-    assert [*await duplicates, await visas.apply(Application(), transaction_id="t1")] == [Visa("ada-t1")] * 4
+    assert [*await duplicates, await apply()] == [Visa("ada-t1")] * 4
     assert (consulate.call_names, await visas.journal()) == (["apply"], ["applying", "granted immediate"])
     assert await visas.leftovers() == []
 
@@ -363,7 +371,7 @@ async def test_a_rejected_compensation_stays_unfinished_and_backs_off(url: str, 
         await visas.send()
         consulate.errors_before.extend([RejectedError("unknown visa")] * 3)
         with pytest.raises(ManualActionRequiredError):
-            await visas.apply.undo("t1")
+            await visas.running.execute(APPLY, "t1", None, UNDO, coordinator="trips")
         runtime = visas.running.context.get(ParticipantRuntime)
         assert len((await runtime.get_trail("t1")).active_effects) == 1
         attempts = []

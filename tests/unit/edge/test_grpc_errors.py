@@ -17,8 +17,10 @@ from dockyard.errors import (
     LockTimeoutError,
     NotFoundError,
     OverloadedError,
+    PermissionDeniedError,
     RejectedError,
     RequestInProgressError,
+    UnauthenticatedError,
     UnavailableError,
     get_retry_after,
 )
@@ -27,6 +29,8 @@ from tests.unit.edge.error_hierarchy_helpers import unmapped_errors
 
 EXPECTED_CODES = {
     InvalidRequestError: code_pb2.INVALID_ARGUMENT,
+    UnauthenticatedError: code_pb2.UNAUTHENTICATED,
+    PermissionDeniedError: code_pb2.PERMISSION_DENIED,
     NotFoundError: code_pb2.NOT_FOUND,
     ConflictError: code_pb2.FAILED_PRECONDITION,
     RequestInProgressError: code_pb2.ABORTED,
@@ -148,7 +152,13 @@ def test_a_call_that_may_have_arrived_is_in_doubt(code: grpc.StatusCode, message
 @pytest.mark.parametrize("code", list(grpc.StatusCode))
 def test_every_status_without_details_maps_to_an_error(code: grpc.StatusCode) -> None:
     error = from_rpc_error(bare_rpc_error(code, "failed"))
-    assert type(error) in {InvalidRequestError, NotFoundError, RejectedError, InDoubtError}
+    assert type(error) in {
+        InvalidRequestError,
+        NotFoundError,
+        UnauthenticatedError,
+        PermissionDeniedError,
+        InDoubtError,
+    }
     assert error.code == f"grpc-{code.name.lower().replace('_', '-')}" and error.message == "failed"
 
 

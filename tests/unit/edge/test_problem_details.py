@@ -11,6 +11,8 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 # These statuses are part of the API contract. Changing one breaks clients.
 EXPECTED_STATUSES = {
     "InvalidRequestError": 400,
+    "UnauthenticatedError": 401,
+    "PermissionDeniedError": 403,
     "NotFoundError": 404,
     "ConflictError": 409,
     "RequestInProgressError": 409,

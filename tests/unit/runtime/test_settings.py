@@ -1,5 +1,6 @@
 """Tests of loading settings from environment variables and files, and of the error for invalid settings."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -64,3 +65,19 @@ def test_a_redis_url_requires_a_namespace(monkeypatch: pytest.MonkeyPatch) -> No
 
     with pytest.raises(InvalidSettingsError, match="LAMP_REDIS_NAMESPACE: required with a Redis URL"):
         load_settings(SampleServiceSettings)
+
+
+def test_peer_secrets_come_from_a_file_and_are_never_shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file, secrets = tmp_path / "peer_secrets", f"{'hunter2' * 5},{'o' * 32}"
+    set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT=8000, ADMIN_HTTP_PORT=8001, PEER_SECRETS_FILE=file)
+
+    file.write_text(json.dumps({"trips": secrets}))
+    settings = load_settings(SampleServiceSettings)
+    assert settings.peer_secrets == {"trips": secrets}
+    assert secrets not in repr(settings)
+
+    for invalid in ('{"trips": "hunter2"}', "hunter2"):
+        file.write_text(invalid)
+        with pytest.raises(InvalidSettingsError, match="LAMP_PEER_SECRETS") as raised:
+            load_settings(SampleServiceSettings)
+        assert "hunter2" not in str(raised.value)
