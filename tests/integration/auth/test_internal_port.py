@@ -150,7 +150,7 @@ async def test_with_mtls_only_the_certificate_identifies_the_service(url: str, t
     expected = {"trips": AS_COORDINATOR, "flights": AS_PARTICIPANT, "tools": DENIED, "trips-admin": DENIED}
 
     async with (
-        run_service(declare_hotels(), url, tls_directory=tmp_path / "hotels", **SETTINGS) as hotels,
+        run_service(declare_hotels(), url, tls_directory=str(tmp_path / "hotels"), **SETTINGS) as hotels,
         serve_with_mtls(hotels, own) as address,
     ):
         assert hotels.context.grpc_client("flights").metadata == ()
