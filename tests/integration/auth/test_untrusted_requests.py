@@ -30,12 +30,12 @@ async def test_only_a_service_can_raise_the_priority_of_a_grpc_call(caller: Call
     async def authorise(method: str, context: object) -> Caller | None:
         return caller
 
-    async def record_priority(request: bytes, context: object) -> bytes:
+    async def record_priority(request: object, context: object) -> Empty:
         seen.append(current_request().priority)
-        return Empty().SerializeToString()
+        return Empty()
 
     def add(server: grpc.aio.Server) -> None:
-        handler = grpc.unary_unary_rpc_method_handler(record_priority, Empty.FromString)
+        handler = grpc.unary_unary_rpc_method_handler(record_priority, Empty.FromString, Empty.SerializeToString)
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, {"Notice": handler})])
 
     server, _ = create_server([SERVICE], add, authorise)
@@ -43,8 +43,9 @@ async def test_only_a_service_can_raise_the_priority_of_a_grpc_call(caller: Call
     await server.start()
     try:
         async with create_channel(f"127.0.0.1:{port}") as channel:
+            notice = channel.unary_unary(f"/{SERVICE}/Notice", Empty.SerializeToString, Empty.FromString)
             for urgency in ("u=0", "u=7"):
-                await channel.unary_unary(f"/{SERVICE}/Notice")(b"", metadata=(("priority", urgency),))
+                await notice(Empty(), metadata=(("priority", urgency),))
     finally:
         await server.stop(0)
 
