@@ -23,6 +23,7 @@ from order.domain import (
     CHOREOGRAPHED,
     NAIVE,
     ORDER_ID_PREFIX,
+    TWO_PHASE,
     Order,
     OrderEvent,
     OrderRequest,
@@ -73,22 +74,28 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     A retry with the same idempotency key returns the original order.
 
     Raises:
-        InvalidRequestError: If the order uses the naive mode while that is disabled.
+        InvalidRequestError: If the order uses a coordination mode that is disabled.
         OverloadedError: If admission control rejects the request. Nothing was stored.
     """
     service.admission.check()
-    if request.coordination == NAIVE and not service.settings.allow_naive:
-        raise InvalidRequestError(
-            "naive checkouts lose money and are not allowed here: "
-            "`dockyard up --set order.allow_naive=true` or the setting ALLOW_NAIVE allows them",
-            code="naive-not-allowed",
-        )
+    _check_coordination(request.coordination)
     deadline = service.context.clock.monotonic() + wait_seconds
     await catalogue().ensure_loaded([line.sku for line in request.lines])
     order_id = service.context.ids.new(ORDER_ID_PREFIX)
     new = NewOrder(order_id, request, card_encryptor().encrypt(card_token, order_id))
     result = await _admit_and_store(new, key, fingerprint=msgspec.json.encode((request, card_token)))
     return await _wait_for_outcome(result, lambda order: order.is_decided or not wait_seconds, deadline)
+
+
+def _check_coordination(coordination: str) -> None:
+    if coordination == NAIVE and not service.settings.allow_naive:
+        raise InvalidRequestError(
+            "naive checkouts lose money and are not allowed here: "
+            "`dockyard up --set order.allow_naive=true` or the setting ALLOW_NAIVE allows them",
+            code="naive-not-allowed",
+        )
+    if coordination == TWO_PHASE and not service.settings.allow_two_phase:
+        raise InvalidRequestError("two-phase checkouts are not allowed here", code="twophase-not-allowed")
 
 
 async def _admit_and_store(new: NewOrder, key: str, fingerprint: bytes) -> CallResult[OrderVersion]:

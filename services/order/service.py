@@ -51,6 +51,11 @@ class OrderSettings(ServiceSettings):
         le=60,
         description="How long a read waits for the read model to include the client's own write.",
     )
+    allow_two_phase: bool = Field(
+        default=True,
+        description="Accept orders in `twophase` mode, with which a customer's slow card locks the order's products for"
+        " other customers. Disable it if customers are not trusted.",
+    )
     allow_naive: bool = Field(
         default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."
     )

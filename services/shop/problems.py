@@ -25,6 +25,7 @@ document_error("cancel-requested", "The customer cancelled the order before it w
 document_error("checkout-timed-out", "The checkout did not finish in time and was aborted.", RejectedError)
 document_error("invalid-subject", "The token's subject cannot be used as a customer id.", PermissionDeniedError)
 document_error("mixed-currencies", "The order's products are priced in more than one currency.", RejectedError)
+document_error("twophase-not-allowed", "The two-phase mode can lock products and is disabled.", InvalidRequestError)
 document_error("naive-not-allowed", "The naive coordination mode can lose money and is disabled.", InvalidRequestError)
 document_error("order-cancelled", "The order is cancelled.", ConflictError, RejectedError)
 document_error("order-confirmed", "The order is confirmed.", ConflictError, RejectedError)

@@ -14,7 +14,7 @@ images:
   - {name: dockyard, newName: dockyard, newTag: local}
   - {name: dockyard-tools, newName: dockyard-tools, newTag: local}
 configMapGenerator:
-  # The services accept the tokens of `dockyard token`. Whoever can read tools-secrets can act as any user.
+  # The services accept the tokens of `dockyard token`. The key in tools-secrets can sign for any user.
   - {name: auth, literals: [AUTH_DEVELOPMENT_KEY_FILE=/secrets/auth_development_key]}
   - {name: payment, behavior: merge, literals: ['DOCKYARD_PAYMENT_PEERS={"order": "order-grpc:9111", "psp": "http://psp:8109"}']}
 secretGenerator:

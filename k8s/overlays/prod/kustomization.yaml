@@ -23,6 +23,8 @@ configMapGenerator:
     behavior: merge
     literals:
       - DOCKYARD_ORDER_ALLOWED_HOSTS=order.example.com,localhost,127.0.0.1,order,order-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local
+      # A customer could use two-phase commit to lock a product for other customers.
+      - DOCKYARD_ORDER_ALLOW_TWO_PHASE=false
   - name: payment
     behavior: merge
     literals:

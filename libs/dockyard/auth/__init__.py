@@ -1,6 +1,6 @@
 """Authentication and authorisation with OAuth 2 bearer tokens (JWT), for REST and gRPC.
 
-Every route and gRPC method declares who may call it. A service with an undeclared one does not start.
+Every route and gRPC method declares an access rule. A service with an undeclared one does not start.
 
 **REST.** Use FastAPI's `Security`. A request without a valid token gets 401, and one without the scopes 403::
 

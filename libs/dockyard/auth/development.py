@@ -13,7 +13,7 @@ LIFETIME_SECONDS = 8 * 3600
 
 
 class DevelopmentIssuer:
-    """A signer of access tokens (RFC 9068). Whoever has its private key can act as any user, with any scope.
+    """A signer of access tokens (RFC 9068). Its private key can sign a token for any user and any scope.
 
     Args:
         private_key: The `private_key` of an earlier instance. By default a new key is generated.

@@ -1,4 +1,4 @@
-"""The decorators with which a gRPC method declares who may call it."""
+"""The decorators with which a gRPC method declares an access rule."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -13,7 +13,7 @@ _RULE_ATTRIBUTE = "_dockyard_access_rule"
 
 @dataclass(frozen=True, slots=True)
 class AccessRule:
-    """Who may call a gRPC method. The default allows nobody.
+    """The callers that a gRPC method allows. The default allows none.
 
     Attributes:
         anyone: Any client of the public or admin port, without a token.
@@ -74,7 +74,7 @@ def read_rules(service_name: str, servicer: object) -> Mapping[str, AccessRule]:
 
 
 def find_undeclared_methods(rules: Mapping[str, AccessRule]) -> Iterator[str]:
-    """Yield the name of each method that allows nobody."""
+    """Yield the name of each method that allows no caller."""
     return (name for name, rule in rules.items() if rule == AccessRule())
 
 

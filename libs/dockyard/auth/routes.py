@@ -1,4 +1,4 @@
-"""The FastAPI dependencies with which a route declares who may call it, and the check that every route does."""
+"""The FastAPI dependencies with which a route declares an access rule, and the check that every route does."""
 
 from collections.abc import Iterator
 from typing import Annotated, Any

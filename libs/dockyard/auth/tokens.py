@@ -30,7 +30,7 @@ FindKey = Callable[[str], Awaitable[Key | None]]
 
 @dataclass(frozen=True, slots=True)
 class TokenPolicy:
-    """What a token must contain. The `AUTH_*` settings of the same names describe the attributes."""
+    """The requirements for a token. The `AUTH_*` settings of the same names describe the attributes."""
 
     issuer: str
     audience: str

@@ -1,6 +1,6 @@
 """Helpers for a service's own gRPC API. Actions and sagas need none of this.
 
-Write an ordinary `grpc.aio` servicer, declare who may call each method (see `dockyard.auth`), and pass it to
+Write an ordinary `grpc.aio` servicer, give each method an access rule (see `dockyard.auth`), and pass it to
 `Service.add_servicer`::
 
     class TripServicer(trips_pb2_grpc.TripServiceServicer):

@@ -20,7 +20,7 @@ from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
-# Only public-key algorithms: with a symmetric one, anyone who knows the issuer's public key could sign tokens.
+# Only public-key algorithms: with a symmetric one, the issuer's public key could be used to sign tokens.
 _ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
 _PEER_SECRET = r"[A-Za-z0-9_+/=-]{32,256}"
 

@@ -36,7 +36,7 @@ class GrpcApis:
         self._all_rules = {name: rule for rules in self._rules.values() for name, rule in rules.items()}
 
     def find_undeclared(self) -> Iterator[str]:
-        """Yield the name of each method that does not declare who may call it."""
+        """Yield the name of each method that does not declare an access rule."""
         return find_undeclared_methods(self._all_rules)
 
     def create_client_server(self, *, admin: bool) -> ServerWithHealth:

@@ -543,7 +543,7 @@ class Service(Generic[S]):
     ) -> None:
         """Serve a gRPC service, with health checks, reflection, tracing and error mapping.
 
-        Each method declares who may call it, with the decorators of `dockyard.auth`. The servicer is served on the
+        Each method declares an access rule, with the decorators of `dockyard.auth`. The servicer is served on the
         internal port if a method allows services, and on the public port if one allows users or anyone.
 
         Args:
@@ -637,12 +637,12 @@ class Service(Generic[S]):
         self.app.state.token_verifier = self.admin_app.state.token_verifier = verifier
         if routes := [*find_undeclared_routes(self.app), *find_undeclared_routes(self.admin_app)]:
             raise StartupError(
-                f"nothing declares who may call {', '.join(routes)}:"
+                f"there is no access rule for {', '.join(routes)}:"
                 " add the dependency `Security(authenticate, scopes=[...])` or `Security(anonymous)` from dockyard.auth"
             )
         if methods := [*context.get(self._create_grpc_apis).find_undeclared()]:
             raise StartupError(
-                f"nothing declares who may call {', '.join(methods)}:"
+                f"there is no access rule for {', '.join(methods)}:"
                 " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
             )
 

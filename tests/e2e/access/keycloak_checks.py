@@ -66,7 +66,7 @@ class Keycloak:
         ]
         (self._home / "data" / "import").mkdir(parents=True)
         (self._home / "data" / "import" / "shop-realm.json").write_text(json.dumps(realm))
-        command = [self._home / "bin" / "kc.sh", "start-dev", "--import-realm", "--http-host=127.0.0.1"]
+        command = [str(self._home / "bin" / "kc.sh"), "start-dev", "--import-realm", "--http-host=127.0.0.1"]
         environ = {"KC_BOOTSTRAP_ADMIN_USERNAME": "admin", "KC_BOOTSTRAP_ADMIN_PASSWORD": PASSWORD}
         self.running.enter_context(self._http)
         self.running.enter_context(

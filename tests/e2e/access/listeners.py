@@ -54,9 +54,8 @@ def discover_methods(port: int, ids: Mapping[str, str]) -> Iterator[dict[str, Se
         fields = {name: value for name, value in values.items() if name in method.input_type.fields_by_name}
         request = GetMessageClass(method.input_type)(**fields).SerializeToString()
         # On the wire, a unary call is a stream of one message.
-        responses: Any = channel.stream_stream(f"/{method.containing_service.full_name}/{method.name}")(
-            iter([request]), metadata=tuple((name.lower(), value) for name, value in headers.items())
-        )
+        call: Any = channel.stream_stream(f"/{method.containing_service.full_name}/{method.name}")
+        responses = call(iter([request]), metadata=tuple((name.lower(), value) for name, value in headers.items()))
         try:
             next(responses, None)
         except grpc.RpcError as error:

@@ -1,4 +1,4 @@
-"""Who may call each of the shop's routes and gRPC methods. This table is independent of the services' declarations."""
+"""The allowed callers of each of the shop's routes and gRPC methods, independent of the services' declarations."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

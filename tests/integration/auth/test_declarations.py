@@ -64,7 +64,7 @@ async def test_undeclared_route_stops_the_startup(
     service = Service("lamps")
     add_route(service)
 
-    with pytest.raises(StartupError, match=f"nothing declares who may call {name}: add the dependency"):
+    with pytest.raises(StartupError, match=f"there is no access rule for {name}: add the dependency"):
         async with run_service(service, url):
             pass
 
@@ -104,7 +104,9 @@ async def test_undeclared_grpc_method_stops_the_startup(url: str, servicer: Call
     register = projections_pb2_grpc.add_ProjectionServiceServicer_to_server
     service.add_servicer(PROJECTION_SERVICE, servicer, register, admin=admin)
 
-    with pytest.raises(StartupError, match=f"who may call {PROJECTION_SERVICE}/RebuildProjection: add the decorator"):
+    with pytest.raises(
+        StartupError, match=f"no access rule for {PROJECTION_SERVICE}/RebuildProjection: add the decorator"
+    ):
         async with run_service(service, url):
             pass
 

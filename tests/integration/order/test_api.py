@@ -73,6 +73,12 @@ async def test_location_header_includes_the_root_path(url: str) -> None:
     assert response.headers["Location"] == f"/shop/v1/orders/{response.json()['order_id']}"
 
 
+async def test_two_phase_orders_can_be_disabled(url: str) -> None:
+    async with serve_order_service(url, allow_two_phase=False) as (http, _):
+        assert (await post_order(http, "twophase")).json()["code"] == "twophase-not-allowed"
+        assert (await post_order(http, "tcc")).status_code == 202
+
+
 async def test_naive_orders_are_rejected_unless_allowed(url: str) -> None:
     async with serve_order_service(url) as (http, channel):
         response = await post_order(http, NAIVE)

@@ -1,4 +1,4 @@
-"""Tests of who may read an account, charge a card and refund a charge."""
+"""Tests of the access rules for reading an account, charging a card and refunding a charge."""
 
 from typing import Any
 from urllib.parse import quote

@@ -35,7 +35,7 @@ def test_oversized_repeated_field_is_rejected_without_iterating(
 def test_invalid_field_is_reported_by_its_path() -> None:
     line, invalid_line = kernel_pb2.Line(sku="lamp", quantity=1), kernel_pb2.Line(sku="\0", quantity=1)
     with pytest.raises(InvalidRequestError) as raised:
-        validate_message(order_pb2.PlaceOrderRequest(customer_id="cust-1", lines=[line, invalid_line]))
+        validate_message(order_pb2.PlaceOrderRequest(lines=[line, invalid_line]))
     assert raised.value.fields.keys() == {"lines.1.sku"}
 
 
