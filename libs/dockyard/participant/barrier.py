@@ -21,6 +21,9 @@ import msgspec
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.validation import KEYWORD, TRANSACTION_ID
 
+# Separates the idempotency records of sagas' local steps from those of the service's own actions and commands.
+LOCAL_STEP_PREFIX = "saga:"
+
 
 class Operation(StrEnum):
     """The operations that a saga can ask of a service: apply an action (do), compensate it (undo) or confirm it."""

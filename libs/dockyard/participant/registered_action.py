@@ -12,7 +12,7 @@ from dockyard.errors import PermissionDeniedError, TransactionExpiredError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.barrier import Operation
+from dockyard.participant.barrier import LOCAL_STEP_PREFIX, Operation
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.handler_calls import check_result
 from dockyard.participant.idempotent_calls import bind_key, key_transaction_id
@@ -159,7 +159,7 @@ async def _refuse_coordinated(context: ServiceContext, transaction_id: str) -> N
 
     A saga's id is recognised by its form, even before its first command arrives. Choreography can use other ids.
     """
-    if not is_sortable_id(transaction_id):
+    if not (is_sortable_id(transaction_id) or transaction_id.startswith(LOCAL_STEP_PREFIX)):
         async with context.database.read() as connection:
             if not await connection.scalar(HAS_COORDINATOR, {"id": transaction_id}):
                 return

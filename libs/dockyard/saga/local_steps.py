@@ -15,6 +15,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.participant.barrier import (
+    LOCAL_STEP_PREFIX,
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
@@ -37,9 +38,6 @@ from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import current_traceparent, restore_context, use_context
 from dockyard.transaction import Transaction
 
-# Separates the idempotency records of local steps from those of the service's own actions and commands.
-BARRIER_PREFIX = "saga:"
-
 log = get_logger(__name__)
 
 
@@ -53,7 +51,7 @@ class LocalWork(msgspec.Struct, frozen=True):
     @property
     def key(self) -> BarrierKey:
         """The key of the call's idempotency record."""
-        return BarrierKey(BARRIER_PREFIX + self.run.saga_id, self.call.key, self.call.operation)
+        return BarrierKey(LOCAL_STEP_PREFIX + self.run.saga_id, self.call.key, self.call.operation)
 
 
 class _StoredOutcome(msgspec.Struct, frozen=True, omit_defaults=True):

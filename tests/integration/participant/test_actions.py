@@ -240,6 +240,10 @@ async def test_own_api_cannot_change_a_sagas_transaction_before_or_after_its_act
     assert await phases(hotels) == ["act", "compensate"]
 
 
+async def test_own_api_cannot_use_the_records_of_a_sagas_local_steps(hotels: RunningService) -> None:
+    assert await call_directly(f"saga:{hotels.context.ids.new('trip')}/cancel") == ["coordinated-transaction"] * 2
+
+
 async def test_own_api_cannot_change_any_transaction_that_has_a_coordinator(hotels: RunningService) -> None:
     await hotels.execute(RESERVE, "t1", Rooms(), coordinator="trips")
 
