@@ -8,11 +8,13 @@ from datetime import datetime, timedelta
 from typing import Any
 
 import httpx
+import msgspec
 import pytest
 import pytest_asyncio
 
 from dockyard import UnavailableError
 from dockyard.runtime import SystemClock
+from dockyard.saga.log_entries import Parked, Started, StepDone, StepRejected, UndoDecided
 from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, ORCHESTRATED
 from shop.actions import PARTICIPANTS
 from shop.order.v1 import order_pb2
@@ -257,8 +259,17 @@ async def test_a_customer_sees_no_notes_of_an_operator(operator: Operator, mode:
         await expire_deadlines(operator.orders, order_id)
         await handle_stalled(operator.orders)
     else:
-        for seq, entry in enumerate(('{"type": "Started"}', '{"type": "Parked", "reason": "stuck"}')):
-            await operator.orders.rows("INSERT INTO saga_log VALUES ($1, $2, now(), $3)", order_id, seq, entry)
+        rejection = ("deduct-stock", "out-of-stock", "sold out")
+        log = [
+            Started(),
+            StepDone("place-order", {}),
+            StepRejected(*rejection),
+            UndoDecided(*rejection),
+            Parked("stuck"),
+        ]
+        for seq, entry in enumerate(log, start=1):
+            encoded = msgspec.json.encode(entry).decode()
+            await operator.orders.rows("INSERT INTO saga_log VALUES ($1, $2, now(), $3)", order_id, seq, encoded)
     assert await operator.act("close", order_id, evidence="refunded to grace", force=True, **notes) == "closed-failed"
 
     async with open_api(operator.orders) as api:
