@@ -18,6 +18,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import open_orders
 from tests.running_service import run_service
 from tests.shop_system import migrations_of
+from tests.tokens import bearer
 
 # A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.
 IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")
@@ -61,10 +62,15 @@ async def fetch_all_pages(page: PageFetcher) -> list[str]:
 
 async def test_orders_are_paged_newest_first(make_database: DatabaseFactory) -> None:
     url = await seed_database(make_database, "order")
+    headers = bearer("sam", "staff", "operator")
     async with (
         open_orders(url) as orders,
-        httpx.AsyncClient(transport=httpx.ASGITransport(orders.service.app), base_url="http://t") as public,
-        httpx.AsyncClient(transport=httpx.ASGITransport(orders.service.admin_app), base_url="http://t") as admin,
+        httpx.AsyncClient(
+            transport=httpx.ASGITransport(orders.service.app), base_url="http://t", headers=headers
+        ) as public,
+        httpx.AsyncClient(
+            transport=httpx.ASGITransport(orders.service.admin_app), base_url="http://t", headers=headers
+        ) as admin,
     ):
 
         async def list_ids(client: httpx.AsyncClient, path: str, key: str, **filters: str) -> list[str]:
