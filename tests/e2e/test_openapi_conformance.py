@@ -29,7 +29,10 @@ def test_a_service_conforms_to_its_openapi_document(
     fuzz_platform: LocalPlatform, service: str, urls_attribute: str, tmp_path: Path
 ) -> None:
     url = getattr(fuzz_platform, urls_attribute)[service]
-    headers = [f"--header={name}: {value}" for name, value in full_access_headers(fuzz_platform, service).items()]
+    credentials = full_access_headers(fuzz_platform, service)
+    # Schemathesis also sends requests without credentials, but removes the header only if it has this spelling.
+    credentials["Authorization"] = credentials.pop("authorization")
+    headers = [f"--header={name}: {value}" for name, value in credentials.items()]
     run = subprocess.run(
         [
             Path(sys.executable).with_name("schemathesis"),

@@ -20,6 +20,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.e2e.platform_client import full_access_headers
 from tests.integration.local.test_platform_cli import run_cli, run_json
+from tests.tokens import ISSUER
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.xdist_group("sample-data")
@@ -85,7 +86,8 @@ def test_seed_prints_the_public_url(seeded: LocalPlatform) -> None:
 def test_seed_names_the_service_that_is_not_ready(tmp_path: Path) -> None:
     target = tmp_path / "target.json"
     closed = {"host": HOST, "http_port": free_port(), "grpc_port": free_port()}
-    target.write_text(json.dumps({"services": dict.fromkeys(SERVICE_NAMES, closed)}))
+    services = dict.fromkeys(SERVICE_NAMES, closed)
+    target.write_text(json.dumps({"services": services, "development_key": ISSUER.private_key}))
     result = run_cli("seed", "--target", str(target), "--timeout", "0")
     assert result.returncode == 1
     assert "timed out waiting for order" in result.stderr
