@@ -11,6 +11,7 @@ from opentelemetry import trace
 from sqlalchemy import select
 
 from dockyard import InDoubtError, InvalidRequestError, RejectedError, Transaction
+from dockyard.auth import current_caller
 from dockyard.participant import CallResult
 from dockyard.runtime import EnvelopeEncryptor
 from dockyard.telemetry import record_error
@@ -182,7 +183,9 @@ async def cancel(order_id: str, reason: str, key: str, wait_seconds: float) -> O
 
     deadline = service.context.clock.monotonic() + wait_seconds
     # An order's customer never changes, so the check can come before the command, which locks the order.
-    await get_accessible_order(order_id)
+    caller = current_caller().subject
+    if (await get_accessible_order(order_id)).customer_id != caller:
+        log.info("cancellation requested by staff", extra={"order_id": order_id, "caller": caller})
     result = await cancel_order.execute(CancelRequest(order_id, reason), key=key)
     return await _wait_for_outcome(result, lambda order: is_resolved(order) or not wait_seconds, deadline)
 

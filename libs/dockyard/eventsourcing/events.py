@@ -60,7 +60,7 @@ def event(
         )
 
     def declare(event_class: Any) -> Any:
-        event_class.__event_schema__ = EventSchema(name, version, upcasters)
+        event_class.__event_schema__ = EventSchema(name, version, dict(upcasters))
         return event_class
 
     return declare

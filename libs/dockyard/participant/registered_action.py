@@ -164,6 +164,6 @@ async def _refuse_coordinated(context: ServiceContext, transaction_id: str) -> N
             if not await connection.scalar(HAS_COORDINATOR, {"id": transaction_id}):
                 return
     raise PermissionDeniedError(
-        f"only its coordinator may change the transaction {transaction_id}; cancel it there",
+        f"one step of {transaction_id} cannot be changed alone; cancel the whole transaction at its coordinator",
         code="coordinated-transaction",
     )

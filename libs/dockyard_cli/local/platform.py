@@ -37,7 +37,7 @@ from dockyard_cli.system import HOST, ServiceSpec
 
 # Covers all shutdown stages: the services, group by group, and then the servers.
 STOP_TIMEOUT_SECONDS = 60.0
-READY_TIMEOUT_SECONDS = 60.0
+READY_TIMEOUT_SECONDS = 180.0
 # The new process becomes ready, then the old one drains and exits.
 ROLLING_RESTART_TIMEOUT_SECONDS = READY_TIMEOUT_SECONDS + 25.0
 

@@ -24,7 +24,8 @@ from dockyard_cli.local.state import RecordedProcessState
 START_ATTEMPTS_MAX = 3
 # Services exit with 2 for invalid settings and 3 for an unusable environment. A restart would not help.
 FATAL_EXIT_CODES = frozenset({2, 3})
-READY_TIMEOUT_SECONDS = 60.0
+# Long enough for a very busy machine. A process that fails exits, which is noticed at once.
+READY_TIMEOUT_SECONDS = 180.0
 # Interval between liveness checks.
 CHECK_INTERVAL_SECONDS = 2.0
 # A process is marked unresponsive after failing its liveness checks for this long.
@@ -163,10 +164,15 @@ class RestartingProcessMonitor:
             await self._back_off(f"could not be started: {error.strerror}", started_at)
             return
         self._set_phase("starting", process=identify_process(process.pid), since_unix_ms=self._clock.unix_ms())
-        if await self._wait_ready(process, self._spec.ready_timeout_seconds):
+        timeout_seconds = self._spec.ready_timeout_seconds
+        is_ready = await self._wait_ready(process, timeout_seconds)
+        has_timed_out = not is_ready and self._clock.monotonic() - started_at > timeout_seconds
+        if is_ready:
             self._was_ready.set()
             self._set_phase("ready")
         code, exit_reason = await self._wait_for_exit(process)
+        if has_timed_out:
+            exit_reason = f"killed, as it was not ready after {timeout_seconds:.0f} s"
         self._process = None
         if self._should_run.is_set():
             await self._back_off(exit_reason, started_at, code)

@@ -52,6 +52,7 @@ class ProcessMonitorHarness:
         *,
         stop_timeout_seconds: float = WAIT_TIMEOUT_SECONDS,
         liveness_timeout_seconds: float = 60.0,
+        ready_timeout_seconds: float = WAIT_TIMEOUT_SECONDS,
     ) -> None:
         self.log = log
         self.source = source
@@ -93,6 +94,7 @@ class ProcessMonitorHarness:
             check_interval_seconds=0.001,
             unresponsive_after_seconds=0.01,
             liveness_timeout_seconds=liveness_timeout_seconds,
+            ready_timeout_seconds=ready_timeout_seconds,
             restart_policy=FAST_RESTART,
         )
         self.monitor = RestartingProcessMonitor(spec, self.watcher, SystemClock(), self._on_change)
@@ -275,3 +277,8 @@ async def test_first_start_attempts_are_limited(tmp_path: Path) -> None:
     error = await run_until_error(harness)
     assert "lamp failed to start (exit code 1): no log output" in str(error)
     assert harness.starts == START_ATTEMPTS_MAX
+
+
+async def test_process_that_never_becomes_ready_is_reported_as_such(tmp_path: Path) -> None:
+    harness = ProcessMonitorHarness(tmp_path / "log", "import signal; signal.pause()", ready_timeout_seconds=0)
+    assert "lamp failed to start (killed, as it was not ready after 0 s)" in str(await run_until_error(harness))

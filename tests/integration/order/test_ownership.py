@@ -92,13 +92,15 @@ async def test_another_customers_order_looks_like_a_missing_one(
 
 @pytest.mark.parametrize("user", [("ada",), ("sam", ORDERS)])
 async def test_the_customer_and_staff_read_and_cancel_an_order(
-    orders: OrderHarness, api: OrderApi, user: tuple[str, ...]
+    orders: OrderHarness, api: OrderApi, user: tuple[str, ...], caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("INFO", "order.handlers")
     order_id = (await api.rest.place("key")).order_id
 
     assert [status for status, _ in await try_rest_operations(api, order_id, *user)] == [200] * 6 + [202, 404, 404]
     assert (await try_grpc_operations(api, order_id, *user))[:-1] == ["ok"] * 7
     assert await orders.event_types(order_id) == ["OrderPlaced", "CancelRequested"]
+    assert {vars(record)["caller"] for record in caplog.records if "by staff" in record.message} == {user[0]} - {"ada"}
 
 
 async def test_a_list_has_only_the_callers_orders_whatever_the_filter(orders: OrderHarness, api: OrderApi) -> None:
