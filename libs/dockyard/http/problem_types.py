@@ -213,6 +213,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "saga-ownership-lost": ProblemType("Another replica has taken over the transaction.", RELOAD_STATE),
     "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
     "invalid-result": ProblemType("A participant's result does not match the action's contract.", CHECK_OUTCOME),
+    "step-timeout": ProblemType("A local saga step did not finish in time.", CHECK_OUTCOME),
     "timeout": ProblemType("A service did not respond in time.", CHECK_OUTCOME),
     "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),

@@ -1,6 +1,7 @@
 """Attacks on the running shop, by a stranger, by a customer (mallory) and by staff. Each must leave no effect."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
@@ -141,13 +142,18 @@ def test_using_the_admin_api_under_another_name(
 def test_flooding_with_rotating_customer_ids(shop: PlatformClient) -> None:
     flooder = shop.user(fresh_key("flooder"))
 
-    def flood(number: int, who: dict[str, str]) -> int:
-        body = shop.body() | {"customer_id": f"customer-{number}"}
-        return shop.post("order", "/v1/orders", body, x_forwarded_for=f"127.0.0.{number}", **who).status_code
+    def flood(who: dict[str, str]) -> set[int]:
+        def send(number: int) -> int:
+            body = shop.body() | {"customer_id": f"customer-{number}"}
+            return shop.post("order", "/v1/orders", body, x_forwarded_for=f"127.0.0.{number}", **who).status_code
 
-    assert {flood(number, STRANGER) for number in range(10)} == {401}
+        # Concurrent requests exceed the rate limit however slowly the service responds.
+        with ThreadPoolExecutor(20) as pool:
+            return set(pool.map(send, range(40)))
+
+    assert flood(STRANGER) == {401}
     # The field does not exist, and even invalid requests count against the token's quota.
-    assert {flood(number, flooder) for number in range(100)} == {422, 429}
+    assert flood(flooder) == {422, 429}
     assert shop.place(customer=fresh_key("honest")).json()["status"] == "confirmed"
 
 

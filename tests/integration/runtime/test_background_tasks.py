@@ -26,6 +26,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.redis_namespace import NAMESPACE
 from tests.shop_system import SERVICES, migrations_of
+from tests.tokens import ISSUER
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
@@ -139,9 +140,9 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
         "admin_http_port": 1,
         "peers": {"psp": f"http://127.0.0.1:{port}", **dict.fromkeys(peers, f"127.0.0.1:{port}")},
     }
-    values |= {"redis_url": redis_url, "redis_namespace": NAMESPACE}
+    values |= {"redis_url": redis_url, "redis_namespace": NAMESPACE, "auth_development_key": ISSUER.public_key}
     if name == "payment":
-        values["card_private_keys"] = PRIVATE_KEY
+        values |= {"card_private_keys": PRIVATE_KEY, "psp_api_key": "unused"}
     if name == "order":
         values["card_public_key"] = PUBLIC_KEY
     build: AbstractAsyncContextManager[ServiceComponents] = definition.build(definition.settings(**values))

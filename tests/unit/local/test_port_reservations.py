@@ -8,7 +8,7 @@ import pytest
 
 from dockyard_cli.local import ports
 from dockyard_cli.local.ports import PortReservations, free_port, is_free
-from dockyard_cli.local.service_config import assign_replica_ports
+from dockyard_cli.local.service_config import PORT_SETTINGS, assign_replica_ports
 
 
 @contextmanager
@@ -27,7 +27,7 @@ def test_new_replica_gets_no_port_reserved_for_another_process(
 
     All ports are assigned before any process listens, so only the reservation marks a port as taken.
     """
-    taken, before, free = free_port(), [free_port() for _ in range(4)], [free_port() for _ in range(4)]
+    taken, before, free = free_port(), [free_port() for _ in PORT_SETTINGS], [free_port() for _ in PORT_SETTINGS]
     candidates = iter([taken, *before, *free])
     # `free_port` would skip the candidates because it has just returned them.
     monkeypatch.setattr(ports, "_recent_ports", deque())
