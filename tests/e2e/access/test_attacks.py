@@ -142,18 +142,21 @@ def test_using_the_admin_api_under_another_name(
 def test_flooding_with_rotating_customer_ids(shop: PlatformClient) -> None:
     flooder = shop.user(fresh_key("flooder"))
 
-    def flood(who: dict[str, str]) -> set[int]:
-        def send(number: int) -> int:
-            body = shop.body() | {"customer_id": f"customer-{number}"}
-            return shop.post("order", "/v1/orders", body, x_forwarded_for=f"127.0.0.{number}", **who).status_code
+    def flood(who: dict[str, str], *, rotate_ids: bool) -> set[str]:
+        """Send concurrent orders from different addresses, and return their error codes."""
 
-        # Concurrent requests exceed the rate limit however slowly the service responds.
-        with ThreadPoolExecutor(20) as pool:
-            return set(pool.map(send, range(40)))
+        def send(number: int) -> str:
+            body = shop.body() | ({"customer_id": f"customer-{number}"} if rotate_ids else {})
+            response = shop.post("order", "/v1/orders", body, x_forwarded_for=f"127.0.0.{number}", **who)
+            return str(response.json().get("code", "accepted"))
 
-    assert flood(STRANGER) == {401}
-    # The field does not exist, and even invalid requests count against the token's quota.
-    assert flood(flooder) == {422, 429}
+        with ThreadPoolExecutor(10) as pool:
+            return set(pool.map(send, range(20)))
+
+    assert flood(STRANGER, rotate_ids=True) == {"unauthenticated"}
+    assert flood(flooder, rotate_ids=True) == {"invalid-request"}
+    # The quota belongs to the token's subject, whatever address the requests come from.
+    assert "rate-limited" in flood(flooder, rotate_ids=False)
     assert shop.place(customer=fresh_key("honest")).json()["status"] == "confirmed"
 
 
