@@ -74,6 +74,9 @@ class TokenVerifier:
             raise _invalid("was signed with an unknown key")
         with _rejecting("has an invalid signature"):
             claims = jwt.decode(token, key, registry=self._registry).claims
+            # Only `nbf` and `exp` limit a token's validity (RFC 7519, section 4.1). If `iat` were checked too, a
+            # replica whose clock is behind would reject every new token.
+            claims.pop("iat", None)
             self._claims.validate(claims)
         subject = _find_claim(claims, self._policy.subject_claim)
         if not isinstance(subject, str) or not SUBJECT.is_valid(subject):

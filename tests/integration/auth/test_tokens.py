@@ -63,6 +63,10 @@ async def test_token_expires_after_the_leeway(quay: RunningService, issuer: Issu
     assert await call(quay, token) == "401 the token has expired"
 
 
+async def test_token_is_accepted_by_a_service_whose_clock_is_behind(quay: RunningService, issuer: Issuer) -> None:
+    assert await call(quay, issuer.sign(iat=2**40, scope="a")) == ["ada", "a"]
+
+
 async def test_responses_carry_a_bearer_challenge(quay: RunningService, issuer: Issuer) -> None:
     async def challenge(*values: str) -> tuple[int, str | None]:
         response = await quay.http.get("/berths", headers=[("authorization", value) for value in values])
