@@ -4,7 +4,7 @@ import json
 import os
 import threading
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import count
@@ -89,18 +89,14 @@ class FaultyPlatform:
         return settings
 
     @contextmanager
-    def run_traffic(
-        self,
-        modes: Sequence[str] = SAFE_COORDINATIONS,
-        customers: int = CUSTOMERS,
-        products: Sequence[str] = tuple(PRODUCTS),
-    ) -> Iterator[BackgroundOrderResults]:
+    def run_traffic(self) -> Iterator[BackgroundOrderResults]:
         """Place orders in background threads during the block, and then wait until all of them have finished.
 
         Raises:
             ContractViolationError: If an order does not finish in time.
         """
         traffic, stop, numbers = BackgroundOrderResults(), threading.Event(), count()
+        modes, products = SAFE_COORDINATIONS, tuple(PRODUCTS)
         failures: list[BaseException] = []
 
         def customer() -> None:
@@ -114,7 +110,7 @@ class FaultyPlatform:
             except AssertionError as failure:
                 failures.append(failure)
 
-        threads = [threading.Thread(target=customer) for _ in range(customers)]
+        threads = [threading.Thread(target=customer) for _ in range(CUSTOMERS)]
         for thread in threads:
             thread.start()
         try:

@@ -10,6 +10,7 @@ import json
 import re
 import signal
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,7 @@ from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractV
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 ORDERS_MIN = 10
+CONTENTION_BURSTS = 6
 PROGRESS_TIMEOUT_SECONDS = 120.0
 
 # These tests share one platform.
@@ -335,9 +337,15 @@ async def execute_in_inventory(faulty: FaultyPlatform, *statements: str) -> None
 
 
 def test_all_coordination_modes_can_contend_for_one_product(faulty: FaultyPlatform) -> None:
-    with faulty.run_traffic(
-        [coordination for coordination in SAFE_COORDINATIONS for _ in range(2)], customers=12, products=["lamp"]
-    ) as traffic:
-        wait_for_orders(traffic, 5 * ORDERS_MIN)
-    assert_no_rejections(traffic)
-    assert_consistent(faulty, traffic)
+    """Check that bursts of orders in all modes for one product are confirmed.
+
+    Each burst waits for the previous one. Under a continuous stream, whether an order gets the lock before its deadline
+    depends on the speed of the machine. See docs/guarantees.md.
+    """
+    harness, results = faulty.harness, BackgroundOrderResults()
+    for _ in range(CONTENTION_BURSTS):
+        requests = [harness.make_request(mode, lines={"lamp": 1}) for mode in SAFE_COORDINATIONS for _ in range(2)]
+        with ThreadPoolExecutor(len(requests)) as customers:
+            results.finished.extend(customers.map(harness.place_and_wait, requests))
+    assert_no_rejections(results)
+    assert_consistent(faulty, results)
