@@ -162,6 +162,7 @@ class System:
 
     Attributes:
         name: Key `name`. Names the data directory and the databases. Defaults to the name of the file's directory.
+        root: The directory that contains the file.
         sources: Key `sources`: the import roots, relative to the file. Defaults to the file's directory.
         services: The services by name.
         plugin: Key `plugin`: a module whose variable `plugin` is a `Plugin`.
@@ -170,6 +171,7 @@ class System:
     """
 
     name: str
+    root: str
     sources: tuple[str, ...]
     services: Mapping[str, ServiceSpec]
     plugin: str = ""
@@ -330,6 +332,7 @@ def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
     services = _parse_services(tables)
     system = System(
         name,
+        str(directory),
         tuple(map(str, sources)),
         services,
         file.plugin,
