@@ -4,7 +4,7 @@ Most code needs only SQLAlchemy: `tx.session` in a handler, and `service.session
 
 Migrations
     Pass `metadata=Base.metadata` and `migrations=Path(__file__).parent / "migrations"` to `Service`. After a change to
-    the models, `dockyard migration create SERVICE "add rooms"` writes the next Alembic script. `dockyard up` and
+    the models, `dockyard migrate new SERVICE "add rooms"` writes the next Alembic script. `dockyard up` and
     `python -m dockyard PACKAGE migrate` apply it, and a service does not start on a schema that it cannot use. In a
     test, `find_schema_differences` checks that models and migrations agree. The framework migrates its own tables.
 

@@ -122,9 +122,7 @@ _service_history = partial(_History, "service", version_table="alembic_version")
 def require_migrations(service: str, directory: Path | None) -> None:
     """Raise `StartupError` if a service names a `migrations` directory that has no migrations yet."""
     if directory is not None and not _service_history(directory).read_scripts():
-        raise StartupError(
-            f'{directory} has no migrations: run `dockyard migration create {service} "create the tables"`'
-        )
+        raise StartupError(f'{directory} has no migrations: run `dockyard migrate new {service} "create the tables"`')
 
 
 async def check_schema(database: Database, directory: Path | None, package: str = "PACKAGE") -> None:

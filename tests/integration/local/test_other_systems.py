@@ -75,7 +75,7 @@ def systems(tmp_path: Path, server_directory: Path) -> Iterator[list[NotesSystem
 
 def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[NotesSystem]) -> None:
     first, second = systems
-    created = run_cli("migration", "create", "notes", "add notes", **first.environ)
+    created = run_cli("migrate", "new", "notes", "add notes", **first.environ)
     assert "v1_add_notes.py" in created.stdout, created.stderr
     shutil.copytree(first.main.with_name("migrations"), second.main.with_name("migrations"))
     url, other_url = (system.run_json("up", "--detach")["services"]["notes"]["url"] for system in systems)
@@ -116,7 +116,7 @@ def test_error_in_a_services_code_is_reported_with_its_line(systems: list[NotesS
 
 def test_services_code_does_not_see_the_users_token(systems: list[NotesSystem]) -> None:
     system = systems[0]
-    assert run_cli("migration", "create", "notes", "add notes", **system.environ).returncode == 0
+    assert run_cli("migrate", "new", "notes", "add notes", **system.environ).returncode == 0
     system.main.write_text(f'{MAIN}\nimport os\nassert "DOCKYARD_TOKEN" not in os.environ\n')
     system.environ["DOCKYARD_TOKEN"] = "secret"
     system.run_json("up", "--detach", "--port-offset", str(private_port_offset()))

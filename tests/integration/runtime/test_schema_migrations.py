@@ -161,7 +161,7 @@ async def test_migrating_a_service_without_migrations_fails(make_database: Datab
     _, errors = await process.communicate()
 
     assert process.returncode != 0
-    assert b"has no migrations: run `dockyard migration create lamps " in errors
+    assert b"has no migrations: run `dockyard migrate new lamps " in errors
 
 
 @pytest.mark.parametrize("is_prepared", [True, False])

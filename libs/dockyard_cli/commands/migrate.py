@@ -1,4 +1,4 @@
-"""The `dockyard migration create` command, which generates a service's next schema migration."""
+"""The `dockyard migrate new` command, which generates a service's next schema migration."""
 
 import os
 import subprocess
@@ -13,11 +13,11 @@ from dockyard_cli.system import System
 
 def register(app: typer.Typer) -> None:
     migrations = typer.Typer(help="Generate a service's database migration.", no_args_is_help=True)
-    migrations.command(epilog=exit_codes_help())(create)
-    app.add_typer(migrations, name="migration")
+    migrations.command(epilog=exit_codes_help())(new)
+    app.add_typer(migrations, name="migrate")
 
 
-def create(
+def new(
     service: Annotated[str, typer.Argument(help="Name of the service.")],
     message: Annotated[str, typer.Argument(help='What the migration does, such as "add rooms".')],
 ) -> None:
