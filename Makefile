@@ -26,6 +26,14 @@ GENERATOR := $(VENV)/generator/bin/openapi-python-client
 # Tools that check the images and the Kubernetes manifests. They also need their own environment.
 DEPLOY_TOOLS := $(VENV)/deploy/bin/kubectl
 
+ACTIONLINT := $(VENV)/actionlint/bin/actionlint
+
+# What the pinned requirements support without a compiler. Python versions between these two work too.
+PLATFORMS := x86_64-manylinux_2_36 aarch64-manylinux_2_36 aarch64-apple-darwin
+PYTHON_VERSIONS := 3.11 3.14
+CHECK_WHEELS := MACOSX_DEPLOYMENT_TARGET=15.0 $(UV_PIP) install --quiet --dry-run --no-deps --only-binary :all: \
+  --target $(VENV)/pins-check
+
 # Restate and DBOS, for `make bench-peers`. The Restate server comes from npm.
 PEERS := $(VENV)/peers/bin/granian
 RESTATE_VERSION := 1.8.1
@@ -99,6 +107,9 @@ $(DEPLOY_TOOLS): requirements/deploy.txt $(UV)
 	@$(INSTALL) --python $(VENV)/deploy -r $<
 	@touch $@
 
+$(ACTIONLINT): | $(UV)
+	@micromamba create --quiet --yes --override-channels --channel conda-forge --prefix $(CURDIR)/$(VENV)/actionlint actionlint
+
 $(PEERS): requirements/peers.txt $(UV)
 	@$(PYTHON) -m venv --clear --without-pip $(VENV)/peers
 	@$(INSTALL) --python $(VENV)/peers -r $<
@@ -122,6 +133,20 @@ types: $(STAMP) ## Check types with mypy in strict mode
 .PHONY: arch
 arch: $(STAMP) ## Check the import contracts
 	$(BIN)/lint-imports --no-logo
+
+.PHONY: workflows-check
+workflows-check: ## Check the GitHub Actions workflows; needs actionlint, or micromamba to install it
+	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; \
+	elif command -v micromamba >/dev/null; then \
+	  $(MAKE) --no-print-directory $(ACTIONLINT) && $(ACTIONLINT) .github/workflows/*.yml; \
+	else echo "workflows-check skipped: install actionlint."; fi
+
+.PHONY: pins-check
+pins-check: $(UV) ## Check that every pinned package has a wheel for each supported platform and Python version
+	@for platform in $(PLATFORMS); do for python in $(PYTHON_VERSIONS); do \
+	  echo "$$platform, Python $$python"; \
+	  $(CHECK_WHEELS) --python-platform $$platform --python-version $$python -r requirements/dev.txt || exit 1; \
+	done; $(CHECK_WHEELS) --python-platform $$platform --python-version 3.11 -r $(SERVERS) || exit 1; done
 
 .PHONY: smells
 smells: $(STAMP) ## Report long files, long functions and long parameter lists (never fails)
