@@ -38,13 +38,17 @@ CHECK_WHEELS := MACOSX_DEPLOYMENT_TARGET=15.0 $(UV_PIP) install --quiet --dry-ru
 PEERS := $(VENV)/peers/bin/granian
 RESTATE_VERSION := 1.8.1
 
+# The stamp file of the documentation tools, which only `make docs` installs.
+DOCS_TOOLS := $(VENV)/.docs
+DOCS_PORT ?= 8000
+
 # The environment of `make test-minimum`. It is resolved afresh each time, so it is not pinned or hashed.
 MINIMUM := $(VENV)/minimum
 
 # The environment of `make test-example`, which has only the framework's wheel and its dependencies.
 EXAMPLE := $(VENV)/example
 
-SOURCES := libs services examples proto tests
+SOURCES := libs services examples proto docs/builder tests
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
 # The tests start hundreds of processes. Without cached bytecode, each one would compile every module again.
@@ -95,6 +99,11 @@ $(STAMP): $(CLI) requirements/dev.txt
 	@echo "Installing the development tools into $(VENV)." >&2
 	@$(INSTALL) --python $(VENV) --compile-bytecode -r requirements/dev.txt
 	@$(INSTALL_SERVERS) etcd
+	@touch $@
+
+$(DOCS_TOOLS): $(CLI) requirements/docs.txt
+	@echo "Installing the documentation tools into $(VENV)." >&2
+	@$(INSTALL) --python $(VENV) -r requirements/docs.txt
 	@touch $@
 
 $(GENERATOR): requirements/generator.txt $(UV)
@@ -209,6 +218,14 @@ test-keycloak: $(STAMP) ## Test the shop with tokens from a real Keycloak, inclu
 test-observability: $(STAMP) ## Test tracing, dashboards and alerts with Jaeger and Prometheus; needs Go and Prometheus
 	$(BIN)/python -m pytest tests/deploy/observability/stack_checks.py $(ARGS)
 
+.PHONY: docs
+docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check its links
+	$(BIN)/python -m docs.builder
+
+.PHONY: docs-serve
+docs-serve: docs ## Build the documentation site and serve it at http://127.0.0.1:8000; DOCS_PORT selects another port
+	$(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site $(DOCS_PORT)
+
 .PHONY: wheel
 wheel: $(CLI) ## Build the framework's wheel into dist/
 	cd libs && ../$(BIN)/python -m hatchling build --target wheel --directory ../dist
@@ -312,6 +329,7 @@ lock: $(UV) ## Regenerate the pinned requirements; UPGRADE=--upgrade selects the
 	$(LOCK) $(UPGRADE) --extra cli -c requirements/dev.txt $(PROJECTS) -o requirements/tools.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/build.in -o requirements/build.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/servers.in -o $(SERVERS)
+	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/docs.in -o requirements/docs.txt
 	$(LOCK) $(UPGRADE) requirements/generator.in -o requirements/generator.txt
 	$(LOCK) $(UPGRADE) requirements/deploy.in -o requirements/deploy.txt
 	$(LOCK) $(UPGRADE) requirements/peers.in -o requirements/peers.txt

@@ -11,7 +11,7 @@ ROOT: Final = Path(__file__).parents[2]
 CODE_DIRECTORIES: Final = ("libs", "services", "examples", "proto", "tests")
 # Tool output and generated code are not checked.
 SKIPPED_DIRECTORIES: Final = frozenset(
-    {".git", ".venv", "__pycache__", ".dockyard", ".hypothesis", "dist", "node_modules"}
+    {".git", ".venv", "__pycache__", ".cache", ".dockyard", ".hypothesis", "build", "dist", "node_modules"}
 )
 GENERATED_SUFFIXES: Final = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py", "_pb2_grpc.pyi")
 

@@ -81,7 +81,7 @@ def test_no_requirement_names_the_framework() -> None:
     assert "fastapi" in names and "dockyard" not in {str(canonicalize_name(name)) for name in names}
 
 
-@pytest.mark.parametrize("name", ["generator", "deploy", "servers", "peers", "build", "uv"])
+@pytest.mark.parametrize("name", ["generator", "deploy", "servers", "peers", "docs", "build", "uv"])
 def test_auxiliary_requirements_are_pinned_and_hashed(name: str) -> None:
     lines = (ROOT / "requirements" / f"{name}.in").read_text().splitlines()
     for requirement in (Requirement(line) for line in lines if not line.startswith("#")):

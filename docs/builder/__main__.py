@@ -1,0 +1,36 @@
+"""Build the site. Exits with 1 if a check fails."""
+
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+from docs.builder import checks, reference
+from docs.builder.pages import PageWriter
+
+ROOT = Path(__file__).parents[2]
+
+
+def main() -> None:
+    config = tomllib.loads((ROOT / "zensical.toml").read_text())["project"]
+    pages, site = ROOT / config["docs_dir"], ROOT / config["site_dir"]
+    for directory in (pages, site):
+        shutil.rmtree(directory, ignore_errors=True)
+
+    writer = PageWriter(ROOT, pages, reference.generate(ROOT, pages))
+    writer.write_all()
+    exit_on([*writer.problems, *checks.navigation(ROOT / "docs", config["nav"])])
+    if subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict"], cwd=ROOT) != 0:
+        sys.exit(1)
+    exit_on(list(checks.links(site)))
+    print(f"Built {site.relative_to(ROOT)}. To read it, run: make docs-serve")
+
+
+def exit_on(problems: list[str]) -> None:
+    if problems:
+        sys.exit("\n".join(problems))
+
+
+if __name__ == "__main__":
+    main()
