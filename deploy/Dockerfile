@@ -1,9 +1,9 @@
 # One image for all services: `docker run IMAGE order` starts a service, and `docker run IMAGE order migrate` migrates its
-# database. The `tools` target adds the CLI. BASE must be a Debian image with Python 3.11 or newer and the venv module.
-ARG BASE=docker.io/library/python:3.11-slim-bookworm
+# database. The `tools` target adds the CLI. PYTHON_IMAGE must be a Debian image with Python 3.11 or newer and venv.
+ARG PYTHON_IMAGE=docker.io/library/python:3.14-slim-bookworm
 
 # hadolint ignore=DL3006
-FROM ${BASE} AS packages
+FROM ${PYTHON_IMAGE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 COPY requirements/runtime.txt /tmp/
 # The optional secret `ca` is the CA certificate of a private package registry. Without it, pip uses its default CAs.
@@ -24,6 +24,7 @@ COPY services /srv/services
 # The other .pyi files stay: the framework's packages read their lists of exports from them.
 RUN find /srv -name '*_pb2*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
+ && cp /srv/libs/dockyard/runtime/readiness_probe.py /opt/dockyard/ \
  && /opt/dockyard/bin/python /tmp/register_package.py
 
 FROM packages AS cli
@@ -42,7 +43,7 @@ RUN /opt/dockyard/bin/python -m compileall -q /srv/libs/dockyard_cli \
  && chmod 755 /opt/dockyard/bin/dockyard
 
 # hadolint ignore=DL3006
-FROM ${BASE} AS bare
+FROM ${PYTHON_IMAGE} AS bare
 ENV PATH=/opt/dockyard/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 GRPC_ENABLE_FORK_SUPPORT=false
 LABEL org.opencontainers.image.title="Dockyard" \
       org.opencontainers.image.description="A microservices reference platform: order, payment, inventory, shipping" \
@@ -52,9 +53,9 @@ WORKDIR /srv
 FROM bare AS tools
 COPY --from=cli /opt/dockyard /opt/dockyard
 COPY --from=cli /srv /srv
-# A new volume inherits the owner of the directory on which it is first mounted.
-RUN mkdir -p /secrets/order /secrets/payment /secrets/inventory /secrets/shipping /secrets/psp \
-             /secrets/postgres /secrets/redis /secrets/prometheus /secrets/tools \
+# One directory for each owner of secrets. A new volume inherits the owner of the directory on which it is first mounted.
+RUN services=$(python -c 'from dockyard_cli import System; print(*System.find().services)') \
+ && for owner in $services postgres redis prometheus tools; do mkdir -p "/secrets/$owner"; done \
  && chown -R 65532:65532 /secrets && chmod 700 /secrets
 USER 65532:65532
 ENTRYPOINT ["dockyard"]

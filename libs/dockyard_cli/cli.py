@@ -40,7 +40,7 @@ HELP_SECTIONS: Mapping[str, Sequence[str]] = {
     "Use the services": ("token", "call"),
     "Inspect": ("logs", "trace", "audit"),
     "Repair": ("tx", "dead-letters", "rebuild-projection"),
-    "Prepare a deployment": ("migrate", "secrets", "databases"),
+    "Prepare a deployment": ("migrate", "deploy", "secrets", "databases"),
 }
 DESCRIPTION = "Run, inspect and repair the services that dockyard.toml describes."
 

@@ -222,7 +222,8 @@ class SecretsDirectory:
             created: list[Path] = []
             ca_pem = self._get_or_create(created, TOOLS, CA_KEY_PAIR_FILE, create_ca())
             for owner in (*self._system.services, PROMETHEUS, TOOLS):
-                names = [owner, *(f"{owner}-{suffix}" for suffix in ("grpc", "admin", "2-admin"))]
+                host = self._system.services[owner].host_name if owner in self._system.services else owner
+                names = [*dict.fromkeys((owner, host)), *(f"{host}-{end}" for end in ("grpc", "admin", "2-admin"))]
                 files = (*issue_certificate(ca_pem, names), extract_ca_certificate(ca_pem))
                 for name, text in zip((CERT_FILE, KEY_FILE, CA_FILE), files, strict=True):
                     created.append(_write_atomically(self._directory / owner / "tls" / name, text))
@@ -340,7 +341,10 @@ def _build_target_json(system: System, database_urls: Mapping[str, str]) -> str:
     """
     services = {
         name: ServiceAddress(
-            name, service.http_port, service.grpc_port, f"http://{name}-admin:{service.admin_http_port}"
+            service.host_name,
+            service.http_port,
+            service.grpc_port,
+            f"http://{service.host_name}-admin:{service.admin_http_port}",
         )
         for name, service in system.services.items()
     }

@@ -11,7 +11,7 @@ from importlib import import_module
 from itertools import count
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
 
 import msgspec
 
@@ -42,6 +42,24 @@ class SystemFileError(InvalidRequestError):
     """An error raised when `dockyard.toml` is missing or invalid. The CLI prints it and exits with code 2."""
 
 
+class ServiceDeployOptions(msgspec.Struct, frozen=True):
+    """A service's key `deploy` in `dockyard.toml`. docs/configuration.md describes the fields."""
+
+    memory_mib: Annotated[int, msgspec.Meta(ge=64)] = 256
+    cpu_millicores: Annotated[int, msgspec.Meta(ge=1)] = 250
+    simulates: Annotated[str, msgspec.Meta(pattern=r"^(https?://\S+)?$")] = ""
+
+
+class DeployOptions(msgspec.Struct, frozen=True):
+    """The table `[deploy]` of `dockyard.toml`. docs/configuration.md describes the fields."""
+
+    name: Annotated[str, msgspec.Meta(pattern=r"^([a-z]([a-z0-9-]{0,61}[a-z0-9])?)?$")] = ""
+    dockerfile: str = "Dockerfile"
+    public_hosts: tuple[Annotated[str, msgspec.Meta(pattern=r"^(\*\.)?(\{service\}|[a-z0-9.-])+$")], ...] = ()
+    extras: tuple[Literal["tls", "collector", "grafana"], ...] = ()
+    seed: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceSpec:
     """The name, ports and dependencies of one service.
@@ -59,6 +77,7 @@ class ServiceSpec:
         http_peers: The services that it calls over HTTP.
         external_peers: The addresses of its peers outside the system, by name.
         environ: Default values of environment variables, including those of settings.
+        deploy: Its options for the generated deployment files.
     """
 
     name: str
@@ -73,6 +92,12 @@ class ServiceSpec:
     http_peers: tuple[str, ...] = ()
     external_peers: Mapping[str, str] = field(default_factory=dict)
     environ: Mapping[str, str] = field(default_factory=dict)
+    deploy: ServiceDeployOptions = field(default_factory=ServiceDeployOptions)
+
+    @property
+    def host_name(self) -> str:
+        """The service's name in Compose and Kubernetes, where names cannot contain underscores."""
+        return self.name.replace("_", "-")
 
     @property
     def env_prefix(self) -> str:
@@ -159,6 +184,7 @@ class System:
     - `grpc`, `redis`: `false` if the service has no gRPC API, or needs no Redis.
     - `settings`: Default values of the service's settings, such as `{log_level = "DEBUG"}`.
     - `environment`: Default values of other environment variables.
+    - `deploy`: Options for the generated deployment files, such as `{memory_mib = 512}`.
 
     Attributes:
         name: Key `name`. Names the data directory and the databases. Defaults to the name of the file's directory.
@@ -168,6 +194,7 @@ class System:
         plugin: Key `plugin`: a module whose variable `plugin` is a `Plugin`.
         invariants: Key `invariants`: a module with the invariants that `dockyard audit` checks.
         has_fixed_ports: True if the file chooses a port. Otherwise `dockyard up` moves to free ports when it must.
+        deploy: Table `deploy`: options for the generated deployment files.
     """
 
     name: str
@@ -177,6 +204,7 @@ class System:
     plugin: str = ""
     invariants: str = ""
     has_fixed_ports: bool = False
+    deploy: DeployOptions = field(default_factory=DeployOptions)
 
     @classmethod
     def find(cls, directory: Path | None = None) -> "System":
@@ -299,6 +327,7 @@ class _ServiceTable(msgspec.Struct):
     redis: bool = True
     settings: dict[str, Any] = {}
     environment: dict[str, str] = {}
+    deploy: dict[str, Any] = {}
 
 
 class _SystemTable(msgspec.Struct):
@@ -306,6 +335,7 @@ class _SystemTable(msgspec.Struct):
     sources: tuple[str, ...] = (".",)
     plugin: str = ""
     invariants: str = ""
+    deploy: dict[str, Any] = {}
     services: dict[str, dict[str, Any]] = {}
 
 
@@ -338,6 +368,7 @@ def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
         file.plugin,
         file.invariants,
         has_fixed_ports=any(table.port for table in tables.values()),
+        deploy=_convert(file.deploy, DeployOptions, "[deploy]: "),
     )
     for service in services.values():
         _check_peers(system, service)
@@ -379,6 +410,7 @@ def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
         peers=table.peers,
         http_peers=table.http_peers,
         external_peers=table.external_peers,
+        deploy=_convert(table.deploy, ServiceDeployOptions, f"[services.{name}.deploy]: "),
     )
     return replace(service, environ=table.environment | service.to_environ(table.settings))
 

@@ -1,4 +1,4 @@
-# The seed Job may call the public HTTP port of each service.
+# The seed Job may call the public HTTP port of each service, except the simulated payment provider.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: seed}
@@ -6,51 +6,20 @@ spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: seed}}
   policyTypes: [Egress]
   egress:
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
-      ports: [{port: 8101}]
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: payment}}}]
-      ports: [{port: 8102}]
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: inventory}}}]
-      ports: [{port: 8103}]
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: shipping}}}]
-      ports: [{port: 8104}]
+    - to:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/component: service}
+            matchExpressions: [{key: app.kubernetes.io/name, operator: NotIn, values: [psp]}]
+      ports: [{port: http}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: seed-to-order}
+metadata: {name: seed-to-services}
 spec:
-  podSelector: {matchLabels: {app.kubernetes.io/name: order}}
+  podSelector:
+    matchLabels: {app.kubernetes.io/component: service}
+    matchExpressions: [{key: app.kubernetes.io/name, operator: NotIn, values: [psp]}]
   policyTypes: [Ingress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: seed}}}]
-      ports: [{port: 8101}]
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: seed-to-payment}
-spec:
-  podSelector: {matchLabels: {app.kubernetes.io/name: payment}}
-  policyTypes: [Ingress]
-  ingress:
-    - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: seed}}}]
-      ports: [{port: 8102}]
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: seed-to-inventory}
-spec:
-  podSelector: {matchLabels: {app.kubernetes.io/name: inventory}}
-  policyTypes: [Ingress]
-  ingress:
-    - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: seed}}}]
-      ports: [{port: 8103}]
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: seed-to-shipping}
-spec:
-  podSelector: {matchLabels: {app.kubernetes.io/name: shipping}}
-  policyTypes: [Ingress]
-  ingress:
-    - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: seed}}}]
-      ports: [{port: 8104}]
+      ports: [{port: http}]

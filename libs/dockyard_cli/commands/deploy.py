@@ -1,4 +1,4 @@
-"""The `dockyard secrets create` and `dockyard databases create` commands, which prepare a new deployment."""
+"""The commands that prepare a deployment: `dockyard deploy generate`, `secrets create` and `databases create`."""
 
 from pathlib import Path
 from typing import Annotated
@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from dockyard.runtime.url_validation import is_host_port
-from dockyard_cli.options_and_output import JsonOption, print_result
+from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result
 from dockyard_cli.system import System
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
@@ -20,12 +20,43 @@ def _parse_address(value: str) -> str:
 
 
 def register(app: typer.Typer) -> None:
+    deploy = typer.Typer(help="Generate the Compose and Kubernetes files from dockyard.toml.", no_args_is_help=True)
+    deploy.command(name="generate", epilog=exit_codes_help(failed="--check found stale files"))(generate_files)
+    app.add_typer(deploy, name="deploy")
     secrets = typer.Typer(help="Generate a deployment's passwords, keys and certificates.", no_args_is_help=True)
     secrets.command(name="create")(create_secrets)
     app.add_typer(secrets, name="secrets")
     databases = typer.Typer(help="Create a deployment's PostgreSQL roles and databases.", no_args_is_help=True)
     databases.command(name="create")(create_databases)
     app.add_typer(databases, name="databases")
+
+
+def generate_files(
+    check: Annotated[bool, typer.Option("--check", help="Change nothing, and fail if a file is stale.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Generate the Compose file, the Kubernetes manifests and the Prometheus targets from dockyard.toml.
+
+    Run it after you change dockyard.toml, and commit the result. It writes and removes only files that are marked as
+    generated.
+    """
+    from rich.console import Group
+
+    from dockyard_cli.deployment import apply_changes, find_changes
+    from dockyard_cli.tables import PlainTextLine
+
+    system = System.find()
+    changes = find_changes(system)
+    if not check:
+        apply_changes(changes)
+    paths = [str(path.relative_to(system.root)) for path in changes]
+    verbs = ["stale" if check else "removed" if text is None else "wrote" for text in changes.values()]
+    lines = [f"{verb} {path}" for verb, path in zip(verbs, paths, strict=True)]
+    is_stale = check and bool(changes)
+    lines.append("run `dockyard deploy generate`" if is_stale else "the deployment files are up to date")
+    print_result({"stale" if check else "changed": paths}, as_json, lambda: Group(*map(PlainTextLine, lines)))
+    if is_stale:
+        raise typer.Exit(EXIT_FAILED)
 
 
 def create_secrets(

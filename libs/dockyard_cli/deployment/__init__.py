@@ -1,0 +1,8 @@
+"""Generation of a system's Compose file, Kubernetes manifests and Prometheus targets from `dockyard.toml`.
+
+`model` derives what each service needs, `render` fills the templates with it, and `files` writes the result.
+"""
+
+from dockyard_cli.deployment.files import apply_changes, create_deployment, find_changes, write_generated_files
+
+__all__ = ["apply_changes", "create_deployment", "find_changes", "write_generated_files"]

@@ -1,0 +1,85 @@
+"""Comparison of a system's deployment files with their templates, and the writes that bring them up to date."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from dockyard_cli.deployment import render
+from dockyard_cli.local.errors import translate_write_errors
+from dockyard_cli.system import FILE_NAME, System, SystemFileError
+
+# The new text of each file. None removes the file.
+Changes = Mapping[Path, str | None]
+
+
+def find_changes(system: System) -> Changes:
+    """Return the changes that would bring a system's generated files up to date.
+
+    Raises:
+        SystemFileError: If the system has no Dockerfile or cannot be deployed, or a hand-written file is in the way.
+    """
+    if not Path(system.root, system.deploy.dockerfile).is_file():
+        raise SystemFileError(
+            f"{system.root} has no {system.deploy.dockerfile}: set `dockerfile` in the table [deploy] of {FILE_NAME}, "
+            "or copy the Dockerfile and k8s/overlays from a project of `dockyard new project`"
+        )
+    return _compare(system)
+
+
+def apply_changes(changes: Changes) -> list[Path]:
+    """Write and remove files, and return their paths.
+
+    Raises:
+        HostEnvironmentError: If a file cannot be written. Each file is then either old or new.
+    """
+    for path, text in changes.items():
+        with translate_write_errors(path, "work in a copy of the project"):
+            if text is None:
+                path.unlink()
+                continue
+            path.parent.mkdir(parents=True, exist_ok=True)
+            unfinished = path.with_name(f".{path.name}.unfinished")
+            unfinished.write_text(text, encoding="utf-8")
+            # Containers mount some of the files, and run with their own user ids.
+            unfinished.chmod(0o644)
+            unfinished.replace(path)
+    return [*changes]
+
+
+def write_generated_files(system: System) -> list[Path]:
+    """Bring a system's generated files up to date, if it has any, and return the paths of those that changed.
+
+    Raises:
+        SystemFileError: If the system cannot be deployed, or a hand-written file is in the way. Nothing is written.
+    """
+    return apply_changes(_compare(system)) if _read_generated_files(Path(system.root)) else []
+
+
+def create_deployment(system: System) -> list[Path]:
+    """Write a new project's deployment files, and return their paths. Existing files that the user owns are kept.
+
+    Raises:
+        SystemFileError: If the system cannot be deployed, or a hand-written file is in the way. Nothing is written.
+    """
+    owned = {Path(system.root, path): text for path, text in render.render_owned_files(system).items()}
+    return apply_changes({**{path: text for path, text in owned.items() if not path.exists()}, **_compare(system)})
+
+
+def _compare(system: System) -> Changes:
+    root = Path(system.root)
+    existing = _read_generated_files(root)
+    wanted = {root / path: text for path, text in render.render_generated_files(system).items()}
+    if in_the_way := [path for path in wanted if path.exists() and path not in existing]:
+        raise SystemFileError(
+            f"{in_the_way[0]} is not marked as generated and would be overwritten: "
+            "move your changes to docker-compose.override.yml or an overlay, and delete it"
+        )
+    removed = dict.fromkeys(sorted(existing.keys() - wanted.keys()))
+    return {**{path: text for path, text in wanted.items() if existing.get(path) != text}, **removed}
+
+
+def _read_generated_files(root: Path) -> dict[Path, str]:
+    """Return the text of the marked files at the generator's own paths. A user's copies elsewhere are left alone."""
+    paths = [root / path for path in (*render.GENERATED, *render.GENERATED_FOR_TLS)]
+    paths += [path for directory in (render.BASE, render.DEVELOPMENT) for path in (root / directory).glob("*.yaml")]
+    texts = {path: path.read_text(encoding="utf-8", errors="replace") for path in paths if path.is_file()}
+    return {path: text for path, text in texts.items() if text.startswith(render.MARKER)}

@@ -1,0 +1,280 @@
+"""The data from which deployment files are rendered: each service's names, ports, peers, secrets and environment."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import count
+from urllib.parse import urlsplit
+
+from dockyard_cli.deployment_secrets import (
+    ADMIN_URL_FILE,
+    DEVELOPMENT_KEY_FILE,
+    PEER_SECRETS_FILE,
+    POSTGRES,
+    REDIS,
+    TARGET_FILE,
+    TOOLS,
+)
+from dockyard_cli.local.service_config import PORT_SETTINGS
+from dockyard_cli.system import FILE_NAME, DeployOptions, ServiceSpec, System, SystemFileError
+
+# On the host, Compose publishes a second replica this far above the first.
+REPLICA_PORT_DISTANCE = 40
+CONNECTIONS_PER_REPLICA = 14
+# For migrations, the audit and administrators.
+SPARE_CONNECTIONS = 20
+MIGRATION_MEMORY_MIB_MIN = 192
+# YAML 1.1 does not read these words as strings.
+YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
+# The templates use these names for containers, Kubernetes objects and files, or for a part of such names.
+RESERVED_HOSTS = re.compile(
+    r"allow-dns|auth-settings|callers|collector|data|databases|default-deny|dockyard|grafana|jaeger(-.*)?|kustomization"
+    r"|namespace|network-policy|observability|observers|operators|ready|secrets|seed|servers|service-image|tmp"
+    r"|to-(external-peers|issuer|jaeger|postgres|redis)|.*-"
+)
+# The templates append these to a service's name.
+HOST_SUFFIXES = ("2", "2-admin", "admin", "external", "grpc", "http", "schema")
+
+
+@dataclass(frozen=True, slots=True)
+class Replica:
+    """One of a service's containers in Compose, with the ports that it publishes on the host. 0 means no port."""
+
+    host: str
+    http_port: int
+    grpc_port: int
+
+
+@dataclass(frozen=True, slots=True)
+class DeployedService:
+    """One service and its connections.
+
+    Attributes:
+        spec: Its entry in `dockyard.toml`.
+        callers: The names of the services that may send it commands.
+        grpc_peers: The services whose internal gRPC port it calls.
+        grpc_clients: The services that call its internal gRPC port.
+        http_peers: The services whose REST port it calls.
+        http_callers: The services that call its REST port.
+        secrets: Its secret settings, which are also the names of their files. The development key is not included.
+        replicas: Its containers in Compose.
+    """
+
+    spec: ServiceSpec
+    callers: Sequence[str]
+    grpc_peers: Sequence[ServiceSpec]
+    grpc_clients: Sequence[ServiceSpec]
+    http_peers: Sequence[ServiceSpec]
+    http_callers: Sequence[ServiceSpec]
+    secrets: Sequence[str]
+    replicas: Sequence[Replica]
+
+    @property
+    def name(self) -> str:
+        return self.spec.name
+
+    @property
+    def host(self) -> str:
+        return self.spec.host_name
+
+    @property
+    def is_simulator(self) -> bool:
+        """True if the service replaces an outside system in development, and is absent from production."""
+        return bool(self.spec.deploy.simulates)
+
+    @property
+    def calls_simulator(self) -> bool:
+        return any(peer.deploy.simulates for peer in self.http_peers)
+
+    @property
+    def has_issuer(self) -> bool:
+        """True if `dockyard.toml` names the service's identity provider. It then refuses a development key."""
+        return bool(self.setting("auth_issuer"))
+
+    @property
+    def migration_memory_mib(self) -> int:
+        """The memory limit of the migration, which imports the service's code."""
+        return max(MIGRATION_MEMORY_MIB_MIN, self.spec.deploy.memory_mib)
+
+    @property
+    def external_ports(self) -> Sequence[int]:
+        """The ports of the addresses outside the system that `dockyard.toml` gives the service."""
+        addresses = filter(None, (*self.spec.external_peers.values(), self.setting("auth_issuer")))
+        return sorted({_port_of(address) for address in addresses})
+
+    def setting(self, name: str) -> str:
+        """Return the value that `dockyard.toml` gives a setting, or an empty string."""
+        return self.spec.environ.get(self.spec.env_prefix + name.upper(), "")
+
+    def environ(self, hosts: Sequence[str], http_urls: Mapping[str, str], secrets: Sequence[str]) -> dict[str, str]:
+        """Build the container's environment variables.
+
+        Args:
+            hosts: The names under which clients call the service.
+            http_urls: The base URL of each of its HTTP peers.
+            secrets: The settings to read from files in /secrets.
+        """
+        allowed_hosts = ("localhost", "127.0.0.1", *hosts, *self.setting("allowed_hosts").split(","))
+        grpc_addresses = {peer.name: f"{peer.host_name}-grpc:{peer.internal_grpc_port}" for peer in self.grpc_peers}
+        settings = {
+            "host": "0.0.0.0",  # noqa: S104  (inside a container)
+            **{port: getattr(self.spec, port) for port in PORT_SETTINGS},
+            "allowed_hosts": ",".join(dict.fromkeys(filter(None, allowed_hosts))),
+            "peers": {**grpc_addresses, **http_urls, **self.spec.external_peers},
+            "callers": [*self.callers],
+            **{f"{name}_file": f"/secrets/{name}" for name in secrets},
+        }
+        managed = self.spec.to_environ({name: value for name, value in settings.items() if value})
+        defaults = {
+            name: value for name, value in self.spec.environ.items() if not {name, f"{name}_FILE"} & managed.keys()
+        }
+        return managed | defaults
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """Everything that the templates need to know about a system.
+
+    Attributes:
+        name: The name of the images and of the Kubernetes namespace.
+        options: The table `[deploy]`.
+        services: The services, by ascending port.
+        networks: The two services in each Compose network between peers, by the network's name.
+        prometheus_port: The port of Prometheus on the host.
+        grafana_port: The port of Grafana on the host.
+    """
+
+    name: str
+    options: DeployOptions
+    services: Sequence[DeployedService]
+    networks: Mapping[str, frozenset[str]]
+    prometheus_port: int
+    grafana_port: int
+
+    @classmethod
+    def of(cls, system: System) -> "Deployment":
+        """Derive a system's deployment. This imports the system's plugin, for the names of its secrets.
+
+        Raises:
+            SystemFileError: If the system cannot be deployed as `dockyard.toml` describes it.
+        """
+        specs = sorted(system.services.values(), key=lambda spec: spec.http_port)
+        _check_deployable(system)
+        secrets = [generate() for generate in system.load_plugin().secrets]
+        host_ports = {port for spec in specs for port in spec.public_ports}
+        services = [
+            DeployedService(
+                spec,
+                callers=system.callers(spec.name),
+                grpc_peers=[peer for peer in specs if peer.name in system.grpc_peers(spec.name)],
+                grpc_clients=[peer for peer in specs if spec.name in system.grpc_peers(peer.name)],
+                http_peers=[peer for peer in specs if peer.name in spec.http_peers],
+                http_callers=[peer for peer in specs if spec.name in peer.http_peers],
+                secrets=[*_built_in_secrets(spec), *(name for group in secrets for name in group.get(spec.name, ()))],
+                replicas=_replicas(spec, host_ports),
+            )
+            for spec in specs
+        ]
+        hundred = specs[0].http_port // 100 * 100
+        prometheus, grafana = (_take_port(hundred + ending, host_ports) for ending in (90, 30))
+        name = system.deploy.name or system.name.replace("_", "-").rstrip("-")
+        return cls(name, system.deploy, services, _networks(system, specs), prometheus, grafana)
+
+    def postgres_connections(self, replicas: int) -> int:
+        """Return the connections that one PostgreSQL server needs for this many replicas of every service."""
+        return len(self.services) * replicas * CONNECTIONS_PER_REPLICA + SPARE_CONNECTIONS
+
+    def peer_networks(self, service: DeployedService) -> dict[str, list[str]]:
+        """Return the Compose networks that a service shares with a peer, each with the service's aliases in it."""
+        clients = {"grpc": service.grpc_clients, "http": service.http_callers}
+        return {
+            network: [
+                f"{service.host}-{protocol}"
+                for protocol, peers in clients.items()
+                if any(pair == {service.name, peer.name} for peer in peers)
+            ]
+            for network, pair in self.networks.items()
+            if service.name in pair
+        }
+
+    def compose_environ(self, service: DeployedService) -> dict[str, str]:
+        """Return a service's environment variables in Compose."""
+        hosts = [host for replica in service.replicas for host in (replica.host, f"{replica.host}-admin")]
+        hosts += [f"{service.host}-http"] if service.http_callers else []
+        urls = {peer.name: f"http://{peer.host_name}-http:{peer.http_port}" for peer in service.http_peers}
+        return service.environ(hosts, urls, [*service.secrets, *(() if service.has_issuer else [DEVELOPMENT_KEY_FILE])])
+
+    def kubernetes_environ(self, service: DeployedService, *, production: bool) -> dict[str, str]:
+        """Return a service's environment variables in Kubernetes, except those that select the identity provider."""
+        public = () if service.is_simulator else self.options.public_hosts
+        hosts = [service.host, f"{service.host}-admin"]
+        hosts += [f"*.{self.name}{domain}" for domain in ("", ".svc", ".svc.cluster.local")]
+        hosts += [host.replace("{service}", service.host) for host in public]
+        urls = {
+            peer.name: (production and peer.deploy.simulates) or f"http://{peer.host_name}:{peer.http_port}"
+            for peer in service.http_peers
+        }
+        shutdown = service.spec.to_environ({"shutdown_delay_seconds": 5, "drain_seconds": 10})
+        environ = service.environ(hosts, urls, service.secrets)
+        return environ | {name: value for name, value in shutdown.items() if name not in environ}
+
+    def development_secrets(self) -> Iterator[tuple[str, str, Sequence[str]]]:
+        """Yield the directory, host name and files of each owner of secrets in a development deployment."""
+        for service in self.services:
+            yield service.name, service.host, (*service.secrets, DEVELOPMENT_KEY_FILE)
+        yield POSTGRES, POSTGRES, ("password", ADMIN_URL_FILE)
+        yield REDIS, REDIS, ("redis.conf",)
+        yield TOOLS, TOOLS, (TARGET_FILE,)
+
+
+def _check_deployable(system: System) -> None:
+    taken = YAML_KEYWORDS | {f"{spec.host_name}-{end}" for spec in system.services.values() for end in HOST_SUFFIXES}
+    for spec in system.services.values():
+        where = f"{FILE_NAME}: [services.{spec.name}]"
+        if spec.host_name in taken or RESERVED_HOSTS.fullmatch(spec.host_name):
+            raise SystemFileError(f"{where}: the deployment files cannot have a service of this name: choose another")
+        if spec.deploy.simulates and (spec.peers or spec.http_peers or system.callers(spec.name)):
+            raise SystemFileError(
+                f"{where}: a service with `simulates` is absent from production, so it can only be called through "
+                "`http_peers`, and cannot call other services"
+            )
+    if all(spec.deploy.simulates for spec in system.services.values()):
+        raise SystemFileError(f"{FILE_NAME}: every service has `simulates`, so production would be empty")
+
+
+def _built_in_secrets(spec: ServiceSpec) -> Sequence[str]:
+    return ("database_url", *(("redis_url", "redis_namespace") if spec.uses_redis else ()), PEER_SECRETS_FILE)
+
+
+def _replicas(spec: ServiceSpec, host_ports: set[int]) -> Sequence[Replica]:
+    first = Replica(spec.host_name, spec.http_port, spec.grpc_port)
+    if spec.deploy.simulates:
+        return [first]
+    http, grpc = (
+        port and _take_port(port + REPLICA_PORT_DISTANCE, host_ports) for port in (spec.http_port, spec.grpc_port)
+    )
+    return [first, Replica(f"{spec.host_name}-2", http, grpc)]
+
+
+def _take_port(preferred: int, taken: set[int]) -> int:
+    """Return the first port from `preferred` that is not in `taken`, and add it."""
+    port = next(port for port in count(preferred) if port not in taken)
+    taken.add(port)
+    return port
+
+
+def _networks(system: System, specs: Sequence[ServiceSpec]) -> dict[str, frozenset[str]]:
+    networks: dict[str, frozenset[str]] = {}
+    for spec in specs:
+        for peer in (*spec.peers, *spec.http_peers):
+            name, pair = f"{spec.host_name}-{system.services[peer].host_name}", frozenset((spec.name, peer))
+            if pair not in networks.values() and networks.setdefault(name, pair) != pair:
+                raise SystemFileError(f"{FILE_NAME}: two pairs of peers would share the network {name}: rename one")
+    return networks
+
+
+def _port_of(address: str) -> int:
+    """Return the port of a URL or of a gRPC target. Like gRPC and HTTPS, it defaults to 443."""
+    url = urlsplit(address) if address.startswith(("http://", "https://")) else None
+    port = re.search(r":(\d+)$", url.netloc if url else address)
+    return int(port[1]) if port else 80 if address.startswith("http://") else 443
