@@ -10,10 +10,10 @@ import pytest
 ROOT = Path(__file__).parents[2]
 
 
-def create_secrets(directory: Path, *options: str) -> Path:
-    """Run `dockyard secrets create`, and return the directory."""
+def create_secrets(directory: Path, *options: str, cwd: Path = ROOT) -> Path:
+    """Run `dockyard secrets create` for the system in `cwd`, and return the directory."""
     command = [sys.executable, "-m", "dockyard_cli", "secrets", "create", str(directory), *options]
-    subprocess.run(command, cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
+    subprocess.run(command, cwd=cwd, stdout=subprocess.DEVNULL, check=True)
     return directory
 
 

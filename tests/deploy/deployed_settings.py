@@ -13,6 +13,7 @@ from starlette.responses import Response
 from dockyard.http.allowed_hosts import AllowedHostsMiddleware
 from dockyard.runtime.settings import load_settings, split_list
 from dockyard.service.serve import load_definition
+from dockyard_cli import System
 from dockyard_cli.remote_deployment import RemoteDeployment
 from tests.shop_system import SHOP
 
@@ -29,9 +30,9 @@ def load_deployed_settings(service: str, environ: Mapping[str, str], secrets: Pa
         return load_settings(settings_class)
 
 
-def grpc_pairs() -> list[tuple[str, str]]:
+def grpc_pairs(system: System = SHOP) -> list[tuple[str, str]]:
     """Return (client, server) for each gRPC connection that dockyard.toml implies."""
-    return [(name, peer) for name in SHOP.services for peer in SHOP.grpc_peers(name)]
+    return [(name, peer) for name in system.services for peer in system.grpc_peers(name)]
 
 
 def check_peer_credentials(deployed: DeployedSettings, secrets: Path) -> None:

@@ -47,7 +47,7 @@ def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 def create_secrets(cluster: KubectlClient, directory: Path) -> None:
     """Create the production Secrets as k8s/README.md describes."""
     cluster.kubectl("apply", "-f", directory / "../../../base/namespace.yaml")
-    for name in ("order", "payment", "inventory", "shipping"):
+    for name in MESSAGING_SERVICES:
         cluster.kubectl("create", "secret", "generic", f"{name}-secrets", f"--from-file={directory / name}")
 
 
@@ -93,8 +93,8 @@ def test_upgrade_replaces_every_pod_and_can_be_rolled_back(applied: KubectlClien
     before = pod_versions(applied, "payment")
     upgraded = Path(shutil.copytree(overlay, overlay.with_name(f"{overlay.name}-next"))) / "kustomization.yaml"
     changed = yaml.safe_load(re.sub(r"newTag: [\w.]+", "newTag: next", upgraded.read_text()))
-    (payment,) = (item for item in changed["configMapGenerator"] if item["name"] == "payment")
-    payment["literals"].append("DOCKYARD_PAYMENT_LOG_LEVEL=debug")
+    setting = {"name": "payment", "behavior": "merge", "literals": ["DOCKYARD_PAYMENT_LOG_LEVEL=debug"]}
+    changed["configMapGenerator"].append(setting)
     upgraded.write_text(yaml.safe_dump(changed))
 
     upgrade(applied, upgraded.parent)

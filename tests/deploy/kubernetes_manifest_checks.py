@@ -1,10 +1,11 @@
-"""Static checks of the built Kubernetes overlays, which need no cluster. Run them with `make k8s-check`."""
+"""Static checks of the Kubernetes overlays of the shop and of a new project. `make k8s-check` runs them."""
 
 import json
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,9 @@ import pytest
 import yaml
 
 from dockyard.runtime.settings import InvalidSettingsError
-from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
+from dockyard_cli import System
+from shop.service_names import SERVICE_NAMES
+from tests.deploy.conftest import create_secrets
 from tests.deploy.deployed_settings import (
     accepts_host,
     check_development_access,
@@ -20,25 +23,27 @@ from tests.deploy.deployed_settings import (
     grpc_pairs,
     load_deployed_settings,
 )
+from tests.deploy.varied_project import create_varied_project
 from tests.e2e.test_readme import quick_start_commands
-from tests.shop_system import SERVICES, SHOP
+from tests.shop_system import SHOP
 
 ROOT = Path(__file__).parents[2]
 VERSIONS = ("1.35", "1.36", "1.37")
-OVERLAYS = ("dev", "prod", "dev-with-all")
+OVERLAYS = ("dev", "prod", "dev-with-all", "project-dev", "project-prod")
+SHOP_OVERLAYS = OVERLAYS[:3]
 # The dev overlay plus all components that it does not include.
 ALL_COMPONENTS_OVERLAY = {
     "namespace": "dockyard",
     "resources": ["../dev"],
     "components": [f"../../components/{name}" for name in ("tls", "hpa", "observability")],
+    "configMapGenerator": [
+        {"name": "observability", "literals": ["otlp_endpoint=http://collector.observability:4317"]}
+    ],
 }
 # Measured under a load that saturated the platform.
 PEAK_MEMORY_MIB = {"order": 93, "payment": 97, "inventory": 85, "shipping": 85, "psp": 69, "postgres": 335, "redis": 7}
 MIGRATION_PEAK_MEMORY_MIB = 121
 PEAK_SHARE_MAX = 0.7
-# The Secrets that the prod overlay expects but does not generate.
-EXTERNAL_SECRETS = {f"{name}-secrets" for name in ("order", "payment", "inventory", "shipping")}
-CERTIFICATES = {f"{name}-tls" for name in SERVICE_NAMES}
 # The checkov findings that are accepted, with the reason for each.
 ACCEPTED_FINDINGS = {
     "CKV_K8S_11": "no CPU limits: throttling pauses the event loop during a request, even if the node is idle",
@@ -58,12 +63,21 @@ def run(*command: str, cwd: Path = ROOT) -> str:
 
 
 @pytest.fixture(scope="session")
-def tree(k8s: Path) -> Path:
+def project(tmp_path_factory: pytest.TempPathFactory) -> System:
+    system = create_varied_project(tmp_path_factory.mktemp("project"))
+    create_secrets(Path(system.root, "k8s/overlays/dev/secrets"), "--development-key", cwd=Path(system.root))
+    return system
+
+
+@pytest.fixture(scope="session")
+def tree(k8s: Path, project: System) -> Path:
     """Render each Kustomize overlay to a YAML file in the temporary copy of k8s/, and return that directory."""
     (k8s / "overlays/dev-with-all").mkdir()
     (k8s / "overlays/dev-with-all/kustomization.yaml").write_text(yaml.safe_dump(ALL_COMPONENTS_OVERLAY))
     for overlay in OVERLAYS:
-        (k8s / f"{overlay}.yaml").write_text(run("kubectl", "kustomize", str(k8s / "overlays" / overlay)))
+        directory = k8s if overlay in SHOP_OVERLAYS else Path(project.root, "k8s")
+        text = run("kubectl", "kustomize", str(directory / "overlays" / overlay.removeprefix("project-")))
+        (k8s / f"{overlay}.yaml").write_text(text)
     return k8s
 
 
@@ -75,6 +89,11 @@ def path(request: pytest.FixtureRequest, tree: Path) -> Path:
 @pytest.fixture
 def manifests(path: Path) -> Sequence[Manifest]:
     return load_manifests(path)
+
+
+@pytest.fixture
+def system(path: Path, project: System) -> System:
+    return SHOP if path.stem in SHOP_OVERLAYS else project
 
 
 @cache
@@ -100,7 +119,15 @@ def containers(pod: Manifest) -> Sequence[Manifest]:
 
 
 def service_deployments(manifests: Sequence[Manifest]) -> Mapping[str, Manifest]:
-    return {name: item for name, item in filter_by_kind(manifests, "Deployment").items() if name in SERVICE_NAMES}
+    return {
+        name: item
+        for name, item in filter_by_kind(manifests, "Deployment").items()
+        if item["metadata"].get("labels", {}).get("app.kubernetes.io/component") == "service"
+    }
+
+
+def production_hosts(system: System) -> set[str]:
+    return {service.host_name for service in system.services.values() if not service.deploy.simulates}
 
 
 def app_name(pod: Manifest) -> str:
@@ -119,13 +146,19 @@ def test_readme_kubernetes_commands_work(tmp_path: Path) -> None:
     assert "kind: Deployment" in run(*apply.replace("apply -k", "kustomize").split(), cwd=tmp_path)
 
 
+def test_every_service_is_deployed_except_simulators_in_production(path: Path, system: System) -> None:
+    every_host = {service.host_name for service in system.services.values()}
+    expected = production_hosts(system) if path.stem.endswith("prod") else every_host
+    assert service_deployments(load_manifests(path)).keys() == expected
+
+
 @pytest.mark.parametrize("version", VERSIONS)
 def test_manifests_match_the_kubernetes_schemas(path: Path, version: str) -> None:
     run("kubernetes-validate", "--strict", "--kubernetes-version", version, str(path))
 
 
 def test_pods_meet_the_restricted_security_standard(manifests: Sequence[Manifest]) -> None:
-    namespace = filter_by_kind(manifests, "Namespace")["dockyard"]
+    (namespace,) = filter_by_kind(manifests, "Namespace").values()
     assert namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "restricted"
     for name, pod in pod_templates(manifests).items():
         spec = pod["spec"]
@@ -173,7 +206,8 @@ def test_grace_period_covers_graceful_shutdown(manifests: Sequence[Manifest]) ->
     for name, item in service_deployments(manifests).items():
         environ = environment(manifests, name)
         shutdown_delay, drain = (
-            float(environ[f"DOCKYARD_{name.upper()}_{setting}_SECONDS"]) for setting in ("SHUTDOWN_DELAY", "DRAIN")
+            float(environ[f"DOCKYARD_{name.upper().replace('-', '_')}_{setting}_SECONDS"])
+            for setting in ("SHUTDOWN_DELAY", "DRAIN")
         )
         assert shutdown_delay > 0
         assert item["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] > shutdown_delay + 2 * drain, name
@@ -183,20 +217,18 @@ def test_rollout_migrates_first_and_has_no_unavailable_pods(manifests: Sequence[
     for name, item in service_deployments(manifests).items():
         first, *others = item["spec"]["template"]["spec"]["initContainers"]
         container = item["spec"]["template"]["spec"]["containers"][0]
-        assert (first["args"], others) == ([name, "migrate"], [])
+        assert (first["args"], others) == ([*container["args"], "migrate"], [])
         assert (first["image"], first["envFrom"]) == (container["image"], container["envFrom"])
         assert item["spec"]["strategy"]["rollingUpdate"] == {"maxSurge": 1, "maxUnavailable": 0}
 
 
-def test_deployments_leave_the_replica_count_to_the_autoscaler(manifests: Sequence[Manifest]) -> None:
+def test_deployments_leave_the_replica_count_to_the_autoscaler(manifests: Sequence[Manifest], system: System) -> None:
     scaled = {
         item["spec"]["scaleTargetRef"]["name"] for item in filter_by_kind(manifests, "HorizontalPodAutoscaler").values()
     }
-    assert scaled in (set(), {"order", "payment", "inventory", "shipping"})
+    assert scaled in (set(), production_hosts(system))
     # With `replicas` set, each `kubectl apply` would override the autoscaler or a manual scaling.
-    assert [
-        name for name in MESSAGING_SERVICES if "replicas" in filter_by_kind(manifests, "Deployment")[name]["spec"]
-    ] == []
+    assert [name for name, item in service_deployments(manifests).items() if "replicas" in item["spec"]] == []
 
 
 def test_services_have_disruption_budgets_and_topology_spread(manifests: Sequence[Manifest]) -> None:
@@ -216,6 +248,13 @@ def test_every_service_targets_existing_container_ports(manifests: Sequence[Mani
         ports = {item["name"]: item["containerPort"] for item in pod["spec"]["containers"][0]["ports"]}
         assert {item["targetPort"]: item["port"] for item in service["spec"]["ports"]}.items() <= ports.items(), name
         assert (service["spec"].get("clusterIP") == "None") == name.endswith("-grpc"), name
+
+
+def test_admin_and_internal_ports_are_not_in_the_public_service(manifests: Sequence[Manifest], system: System) -> None:
+    services = filter_by_kind(manifests, "Service")
+    for service in system.services.values():
+        if service.host_name in services:
+            assert {port["port"] for port in services[service.host_name]["spec"]["ports"]} == set(service.public_ports)
 
 
 def environment(manifests: Sequence[Manifest], service: str) -> dict[str, str]:
@@ -253,17 +292,23 @@ async def test_production_services_accept_their_peers_once_the_issuer_is_set(tre
             load_deployed_settings(name, environ, secrets)
         environ[f"{SHOP.services[name].env_prefix}AUTH_ISSUER"] = "https://login.example.com"
         deployed[name] = load_deployed_settings(name, environ, secrets)
+        development_key = (tree / "overlays/dev/secrets" / name / "auth_development_key").read_text()
+        environ[f"{SHOP.services[name].env_prefix}AUTH_DEVELOPMENT_KEY"] = development_key
+        with pytest.raises(InvalidSettingsError, match="AUTH_DEVELOPMENT_KEY: not allowed"):
+            load_deployed_settings(name, environ, secrets)
         for host in (f"{name}.example.com", f"{name}.dockyard", f"{name}-admin.dockyard.svc.cluster.local"):
             assert await accepts_host(deployed[name], host), host
     check_peer_credentials(deployed, secrets)
 
 
-def test_peer_addresses_are_services_on_the_internal_ports(manifests: Sequence[Manifest]) -> None:
-    for client, server in grpc_pairs():
-        peers = json.loads(environment(manifests, client)[f"{SHOP.services[client].env_prefix}PEERS"])
-        host, port = peers[server].split(":")
+def test_peer_addresses_are_services_on_the_internal_ports(manifests: Sequence[Manifest], system: System) -> None:
+    for client, server in grpc_pairs(system):
+        caller = system.services[client]
+        host, port = json.loads(environment(manifests, caller.host_name)[f"{caller.env_prefix}PEERS"])[server].split(
+            ":"
+        )
         spec = filter_by_kind(manifests, "Service")[host]["spec"]
-        assert spec["selector"] == {"app.kubernetes.io/name": server}
+        assert spec["selector"] == {"app.kubernetes.io/name": system.services[server].host_name}
         assert [(item["port"], item["targetPort"]) for item in spec["ports"]] == [(int(port), "internal-grpc")]
 
 
@@ -283,7 +328,11 @@ def test_every_service_exports_spans(tree: Path, overlay: str, endpoint: str) ->
 
 
 def test_referenced_secrets_accounts_and_volumes_exist(manifests: Sequence[Manifest]) -> None:
-    secrets = CERTIFICATES | (set(filter_by_kind(manifests, "Secret")) or EXTERNAL_SECRETS)
+    # The user creates the certificates, and in production also the services' secrets.
+    secrets = {f"{name}-tls" for name in service_deployments(manifests)}
+    secrets |= set(filter_by_kind(manifests, "Secret")) or {
+        f"{name}-secrets" for name in service_deployments(manifests)
+    }
     for name, pod in pod_templates(manifests).items():
         mounted = {volume["secret"]["secretName"] for volume in pod["spec"]["volumes"] if "secret" in volume}
         assert mounted <= secrets, name
@@ -296,60 +345,92 @@ def test_referenced_secrets_accounts_and_volumes_exist(manifests: Sequence[Manif
             }
 
 
-def expected_edges() -> set[NetworkConnection]:
-    """Return the connections that the platform needs, as (source, destination, port)."""
-    ports = {service.name: service for service in SERVICES}
-    edges = {(name, "postgres", 5432) for name in (*SERVICE_NAMES, "tools")}
-    edges |= {(service.name, "redis", 6379) for service in SERVICES if service.uses_redis}
-    edges |= {(name, "jaeger", 4317) for name in SERVICE_NAMES}
-    edges |= {("seed", name, ports[name].http_port) for name in MESSAGING_SERVICES}
-    for service in SERVICES:
-        edges |= {(service.name, peer, ports[peer].internal_grpc_port) for peer in SHOP.grpc_peers(service.name)}
-        edges |= {(service.name, peer, ports[peer].http_port) for peer in service.http_peers}
+def expected_edges(system: System) -> set[NetworkConnection]:
+    """Return the connections that a development deployment needs, as (source, destination, port)."""
+    edges = {("tools", "postgres", 5432)}
+    for service in system.services.values():
+        host = service.host_name
+        edges |= {(host, "postgres", 5432), (host, "jaeger", 4317)}
+        edges |= {(host, "redis", 6379)} if service.uses_redis else set()
+        edges |= {("seed", host, service.http_port)} if system is SHOP and host in production_hosts(system) else set()
+        for peer in system.services.values():
+            if peer.name in system.grpc_peers(service.name):
+                edges.add((host, peer.host_name, peer.internal_grpc_port))
+            if peer.name in service.http_peers:
+                edges.add((host, peer.host_name, peer.http_port))
     return edges
 
 
-def selects(selector: Manifest, name: str) -> bool:
-    """Return whether a label selector matches the pods of an app. The manifests select by app name only."""
-    selected = selector.get("matchLabels", {}).get("app.kubernetes.io/name", name)
-    return selected == name and all(name in item["values"] for item in selector.get("matchExpressions", ()))
+def selects(selector: Manifest, pod: Manifest) -> bool:
+    """Return whether a label selector matches a pod."""
+    labels = pod["metadata"]["labels"]
+    return selector.get("matchLabels", {}).items() <= labels.items() and all(
+        (labels.get(item["key"]) in item["values"]) == {"In": True, "NotIn": False}[item["operator"]]
+        for item in selector.get("matchExpressions", ())
+    )
 
 
-def allowed_ports(policies: Sequence[Manifest], side: str, pod: str, peer: str) -> Iterator[tuple[int, int]]:
-    """Yield the port ranges that network policies allow between a pod and a peer in the same namespace.
-
-    `side` is "ingress" or "egress", from the point of view of `pod`.
-    """
-    for policy in policies:
+def rules(manifests: Sequence[Manifest], side: str, pod: Manifest) -> Iterator[tuple[Manifest, int | str]]:
+    """Yield each peer and port that the network policies allow for a pod. `side` is "ingress" or "egress"."""
+    for policy in filter_by_kind(manifests, "NetworkPolicy").values():
         if selects(policy["spec"]["podSelector"], pod):
             for rule in policy["spec"].get(side, ()):
-                selectors = rule["from" if side == "ingress" else "to"]
-                if any(
-                    "namespaceSelector" not in selector and selects(selector.get("podSelector", {}), peer)
-                    for selector in selectors
-                ):
-                    yield from ((port["port"], port.get("endPort", port["port"])) for port in rule["ports"])
+                assert all("endPort" not in port for port in rule["ports"])
+                peers = rule["from" if side == "ingress" else "to"]
+                yield from ((peer, port["port"]) for peer in peers for port in rule["ports"])
 
 
-@pytest.mark.parametrize("overlay", ["dev", "dev-with-all"])
-def test_network_policies_allow_only_the_required_traffic(tree: Path, overlay: str) -> None:
-    manifests = load_manifests(tree / f"{overlay}.yaml")
-    policies = list(filter_by_kind(manifests, "NetworkPolicy").values())
+def allowed_edges(manifests: Sequence[Manifest], side: str) -> Iterator[NetworkConnection]:
+    """Yield the connections between the pods that the ingress rules, or the egress rules, allow."""
+    for source, destination in product(pod_templates(manifests).values(), repeat=2):
+        own, other = (destination, source) if side == "ingress" else (source, destination)
+        named = {item["name"]: item["containerPort"] for item in destination["spec"]["containers"][0].get("ports", ())}
+        for peer, port in rules(manifests, side, own):
+            if "podSelector" in peer and selects(peer["podSelector"], other):
+                yield app_name(source), app_name(destination), named.get(port, port)
+
+
+@pytest.mark.parametrize("path", ["dev", "dev-with-all", "project-dev"], indirect=True)
+def test_network_policies_allow_only_the_required_traffic(manifests: Sequence[Manifest], system: System) -> None:
     default_deny = filter_by_kind(manifests, "NetworkPolicy")["default-deny"]["spec"]
     assert default_deny == {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
-    names = {app_name(pod) for pod in pod_templates(manifests).values()}
-    egress = {(a, b, ports) for a in names for b in names for ports in allowed_ports(policies, "egress", a, b)}
-    ingress = {(a, b, ports) for a in names for b in names for ports in allowed_ports(policies, "ingress", b, a)}
-    assert egress == ingress == {(a, b, (port, port)) for a, b, port in expected_edges()}
+    assert {*allowed_edges(manifests, "egress")} == {*allowed_edges(manifests, "ingress")} == expected_edges(system)
 
 
-def test_production_services_may_reach_the_issuer(tree: Path) -> None:
-    manifests = load_manifests(tree / "prod.yaml")
-    policies = list(filter_by_kind(manifests, "NetworkPolicy").values())
-    for name in service_deployments(manifests):
-        assert (443, 443) in allowed_ports(policies, "egress", name, "issuer"), name
+def test_other_namespaces_reach_only_their_ports(manifests: Sequence[Manifest], system: System) -> None:
+    pods = pod_templates(manifests)
+    for service in (service for service in system.services.values() if service.host_name in pods):
+        reached = {
+            (peer["namespaceSelector"]["matchLabels"]["dockyard"], port)
+            for peer, port in rules(manifests, "ingress", pods[service.host_name])
+            if "namespaceSelector" in peer and port in service.ports
+        }
+        expected = {("observers", service.admin_http_port)}
+        if not service.deploy.simulates:
+            expected |= {("callers", port) for port in service.public_ports}
+            expected |= {("operators", port) for port in service.admin_ports}
+        assert reached == expected
 
 
+@pytest.mark.parametrize(
+    ("path", "service", "ports"),
+    [
+        ("dev", "payment", []),
+        ("prod", "inventory", [443, 5432, 6379]),
+        ("prod", "payment", [443, 443, 5432, 6379]),
+        ("project-dev", "gift-cards", [8443]),
+        ("project-prod", "mail", [443, 5432]),
+    ],
+    indirect=["path"],
+)
+def test_services_leave_the_cluster_only_for_their_servers_issuer_and_external_peers(
+    manifests: Sequence[Manifest], service: str, ports: list[int]
+) -> None:
+    egress = rules(manifests, "egress", pod_templates(manifests)[service])
+    assert sorted(port for peer, port in egress if "ipBlock" in peer) == ports
+
+
+@pytest.mark.parametrize("path", SHOP_OVERLAYS, indirect=True)
 def test_checkov_reports_only_accepted_findings(path: Path) -> None:
     result = subprocess.run(
         ["checkov", "--framework", "kubernetes", "--compact", "--quiet", "--output", "json", "--file", str(path)],

@@ -1,10 +1,9 @@
-"""Tests that docker-compose.yml and k8s/ match the services' settings, ports and secrets, and each other."""
+"""Tests that the shop's deployment files are up to date, and that its services would work together in Compose."""
 
 import json
 import os
 import re
 import subprocess
-from collections.abc import Iterator
 from functools import cache
 from hashlib import sha256
 from pathlib import Path
@@ -12,12 +11,10 @@ from typing import Any
 
 import pytest
 import yaml
-from opentelemetry.sdk import environment_variables as otel
 
-from dockyard.runtime.settings import InvalidSettingsError
 from dockyard_cli import ServiceSpec
-from dockyard_cli.local import postgres
-from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
+from dockyard_cli.deployment import find_changes
+from shop.service_names import SERVICE_NAMES
 from tests.deploy.conftest import create_secrets
 from tests.deploy.deployed_settings import (
     accepts_host,
@@ -27,10 +24,8 @@ from tests.deploy.deployed_settings import (
     load_deployed_settings,
 )
 from tests.shop_system import SERVICES, SHOP
-from tests.transcripts.test_configuration_docs import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]
-OVERLAYS = ("dev", "prod")
 
 
 @cache
@@ -47,7 +42,7 @@ def compose_environ(service: str) -> dict[str, str]:
 
 
 def compose_replicas(service: str) -> list[str]:
-    return [service, f"{service}-2"] if service in MESSAGING_SERVICES else [service]
+    return [service] if SHOP.services[service].deploy.simulates else [service, f"{service}-2"]
 
 
 def compose_aliases(service: str) -> dict[str, list[str]]:
@@ -55,65 +50,9 @@ def compose_aliases(service: str) -> dict[str, list[str]]:
     return {name: item["aliases"] if item else [] for name, item in compose_service(service)["networks"].items()}
 
 
-def manifest_directory(service: str) -> str:
-    """Return the directory of a service's Kubernetes manifests: k8s/psp for the payment simulator, else k8s/base."""
-    return "k8s/psp" if service == "psp" else "k8s/base"
-
-
-def find_manifest(service: str, kind: str, name: str = "") -> dict[str, Any]:
-    key = (kind, name or service)
-    manifests = load_yaml(f"{manifest_directory(service)}/{service}.yaml")
-    return next(item for item in manifests if (item["kind"], item["metadata"]["name"]) == key)
-
-
-def kubernetes_environ(service: str, overlay: str) -> dict[str, str]:
-    """Return a service's environment variables in Kubernetes: its .env file plus a Kustomize overlay's values."""
-    lines = (ROOT / manifest_directory(service) / f"{service}.env").read_text().splitlines()
-    for generator in load_yaml(f"k8s/overlays/{overlay}/kustomization.yaml")[0]["configMapGenerator"]:
-        if generator["name"] == service:
-            lines += generator["literals"]
-        elif generator["name"] == "auth":
-            lines += [SHOP.services[service].env_prefix + line for line in generator["literals"]]
-    return dict(line.split("=", 1) for line in lines if not line.startswith("#"))
-
-
-def iter_service_environs() -> Iterator[tuple[str, str, dict[str, str]]]:
-    """Yield (deployment, service, environment variables) for each service in Compose and in each overlay."""
-    for service in SERVICE_NAMES:
-        yield "docker-compose.yml", service, compose_environ(service)
-        for overlay in OVERLAYS:
-            if (overlay, service) != ("prod", "psp"):
-                yield f"k8s/overlays/{overlay}", service, kubernetes_environ(service, overlay)
-
-
-CASES = [
-    pytest.param(service, variables, id=f"{where}-{service}") for where, service, variables in iter_service_environs()
-]
-
-
-@pytest.mark.parametrize(("service", "variables"), CASES)
-def test_required_settings_are_set_and_none_is_unknown(service: str, variables: dict[str, str]) -> None:
-    fields = SETTINGS[service].model_fields
-    prefix = SHOP.services[service].env_prefix
-    setting_names = [name for name in variables if name not in (*vars(otel).values(), "no_proxy")]
-    assert [name for name in setting_names if not name.startswith(prefix)] == []
-    configured = {name.removeprefix(prefix).lower().removesuffix("_file") for name in setting_names}
-    assert configured - set(fields) == set()
-    assert {name for name, field in fields.items() if field.is_required()} - configured == set()
-
-
-@pytest.mark.parametrize(("service", "variables"), CASES)
-def test_ports_and_peer_addresses_match_the_system_file(service: str, variables: dict[str, str]) -> None:
-    item = SHOP.services[service]
-    for field in ("http_port", "grpc_port", "internal_grpc_port", "admin_http_port", "admin_grpc_port"):
-        assert int(variables.get(f"{item.env_prefix}{field.upper()}", 0)) == getattr(item, field)
-    peers = json.loads(variables.get(f"{item.env_prefix}PEERS", "{}"))
-    assert peers.keys() == {*SHOP.grpc_peers(service), *item.http_peers}
-    for peer, address in peers.items():
-        if "example.com" not in address:
-            callee = SHOP.services[peer]
-            port = callee.http_port if peer in item.http_peers else callee.internal_grpc_port
-            assert address.removeprefix("http://").startswith(peer) and address.endswith(f":{port}")
+def test_generated_files_are_up_to_date() -> None:
+    stale = [str(path.relative_to(SHOP.root)) for path in find_changes(SHOP)]
+    assert stale == [], "run `dockyard deploy generate` and commit the changes"
 
 
 @pytest.mark.parametrize("file", ["docker-compose.yml", "docker-compose.tls.yml"])
@@ -134,6 +73,22 @@ async def test_compose_services_accept_their_peers_and_the_cli(dev_secrets: Path
     await check_development_access(deployed, dev_secrets)
 
 
+def test_compose_tls_variant_enables_tls_in_every_replica(dev_secrets: Path) -> None:
+    overrides = load_yaml("docker-compose.tls.yml")[0]["services"]
+    for service in SERVICE_NAMES:
+        for replica in compose_replicas(service):
+            environ = compose_environ(replica) | overrides[replica]["environment"]
+            assert Path(load_deployed_settings(service, environ, dev_secrets).tls_directory, "tls.crt").is_file()
+
+
+def test_prometheus_reaches_every_admin_port() -> None:
+    targets = {item["labels"]["service"]: item["targets"] for item in load_yaml("deploy/observability/targets.yml")[0]}
+    for service in SERVICES:
+        aliases = compose_aliases(service.name)
+        hosts = [host for network in compose_aliases("prometheus") for host in aliases.get(network, ())]
+        assert targets[service.name] == [f"{host}:{service.admin_http_port}" for host in hosts] != []
+
+
 @pytest.mark.parametrize(("client", "server"), grpc_pairs())
 def test_compose_peer_address_resolves_to_every_replica(client: str, server: str) -> None:
     for caller in compose_replicas(client):
@@ -151,39 +106,12 @@ async def test_compose_replicas_accept_all_their_http_names(service: str, dev_se
             assert await accepts_host(settings, host), host
 
 
-@pytest.mark.parametrize("service", MESSAGING_SERVICES)
-def test_production_needs_an_issuer_and_refuses_a_development_key(service: str, k8s: Path, dev_secrets: Path) -> None:
-    prefix, secrets = SHOP.services[service].env_prefix, k8s / "overlays/prod/secrets"
-    environ = kubernetes_environ(service, "prod")
-    with pytest.raises(InvalidSettingsError, match=f"{prefix}AUTH_ISSUER: must be the https URL"):
-        load_deployed_settings(service, environ, secrets)
-
-    environ[f"{prefix}AUTH_ISSUER"] = "https://login.example.com"
-    assert load_deployed_settings(service, environ, secrets).auth_development_key == ""
-
-    environ[f"{prefix}AUTH_DEVELOPMENT_KEY"] = (dev_secrets / service / "auth_development_key").read_text()
-    with pytest.raises(InvalidSettingsError, match=f"{prefix}AUTH_DEVELOPMENT_KEY: not allowed"):
-        load_deployed_settings(service, environ, secrets)
-
-
-@pytest.mark.parametrize("service", SERVICES, ids=SERVICE_NAMES)
-def test_container_ports_and_memory_limits_are_consistent(service: ServiceSpec) -> None:
-    container = find_manifest(service.name, "Deployment")["spec"]["template"]["spec"]["containers"][0]
-    assert {port["containerPort"] for port in container["ports"]} == set(service.ports)
-    definition = compose_service(service.name)
-    assert container["resources"]["limits"]["memory"].removesuffix("Mi") == definition["mem_limit"].removesuffix("m")
-
-
 @pytest.mark.parametrize("service", SERVICES, ids=SERVICE_NAMES)
 def test_admin_and_internal_ports_are_not_published(service: ServiceSpec) -> None:
     replicas = [compose_service(name) for name in compose_replicas(service.name)]
     published = {int(port.rsplit(":", 1)[1]) for replica in replicas for port in replica["ports"]}
-    exposed = {
-        name: {port["port"] for port in find_manifest(service.name, "Service", name)["spec"]["ports"]}
-        for name in (service.name, f"{service.name}-admin")
-    }
-    assert published == exposed[service.name] == set(service.public_ports)
-    assert exposed[f"{service.name}-admin"] == set(service.admin_ports)
+    assert published == set(service.public_ports)
+    assert all(port.startswith("127.0.0.1:") for replica in replicas for port in replica["ports"])
 
 
 def transitive_dependencies(service: str) -> set[str]:
@@ -218,13 +146,9 @@ def test_plain_compose_up_sends_spans_to_jaeger_and_seeds() -> None:
     otlp_networks = {
         name for name, item in services["jaeger"]["networks"].items() if item and "jaeger-otlp" in item["aliases"]
     }
-    for name in {*SERVICE_NAMES, *(f"{name}-2" for name in MESSAGING_SERVICES)}:
+    for name in (replica for service in SERVICE_NAMES for replica in compose_replicas(service)):
         assert services[name]["environment"]["OTEL_EXPORTER_OTLP_ENDPOINT"].endswith("-http://jaeger-otlp:4317}")
         assert otlp_networks & set(services[name]["networks"]), f"{name} cannot reach Jaeger"
-
-
-def test_jaeger_has_the_same_configuration_in_compose_and_kubernetes() -> None:
-    assert load_yaml("k8s/components/jaeger/config.yaml") == load_yaml("deploy/observability/jaeger.yaml")
 
 
 # A fake Docker client for which every pull succeeds. The digest is the SHA-256 of the image name.
@@ -234,8 +158,9 @@ FAKE_DOCKER_SCRIPT = """#!/bin/sh
 
 
 def third_party_images() -> dict[str, str]:
-    """Return the default third-party images in docker-compose.yml, by the variable that overrides each one."""
-    return dict(re.findall(r"\$\{(\w+_IMAGE):-(docker\.io/[^}]+)\}", (ROOT / "docker-compose.yml").read_text()))
+    """Return the default third-party images of Compose and the Dockerfile, by the variable that overrides each one."""
+    text = (ROOT / "docker-compose.yml").read_text() + (ROOT / "deploy/Dockerfile").read_text()
+    return dict(re.findall(r"(\w+_IMAGE)(?::-|=)(docker\.io/[^}\s]+)", text))
 
 
 def test_third_party_images_are_versioned_and_consistent() -> None:
@@ -244,7 +169,6 @@ def test_third_party_images_are_versioned_and_consistent() -> None:
     assert [image for image in images.values() if not re.fullmatch(r"[\w./-]+:v?\d[\w.-]*", image)] == []
     manifests = "".join(path.read_text() for path in (ROOT / "k8s").rglob("*.yaml"))
     assert set(re.findall(r"image: (docker\.io/\S+)", manifests)) <= set(images.values())
-    assert f"ARG BASE={images['PYTHON_IMAGE']}\n" in (ROOT / "deploy/Dockerfile").read_text()
 
 
 @pytest.mark.parametrize("registry_available", [True, False])
@@ -262,55 +186,8 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
 def test_mounted_secrets_match_the_generated_ones(dev_secrets: Path) -> None:
     generated = {str(path.relative_to(dev_secrets)) for path in dev_secrets.glob("*/*") if path.is_file()}
     generated.remove("tools/authority.pem")
-    generators = load_yaml("k8s/overlays/dev/kustomization.yaml")[0]["secretGenerator"]
+    generators = load_yaml("k8s/overlays/dev/secret-files.yaml")
     assert {path.removeprefix("secrets/") for item in generators for path in item["files"]} == generated
     for item in generators:
-        owner = item["name"].removesuffix("-secrets")
-        assert all(path.startswith(f"secrets/{owner}/") for path in item["files"]), item["name"]
-    for where, service, variables in iter_service_environs():
-        unused = {f"{service}/auth_development_key"} if where.endswith("prod") else set()
-        files = {
-            f"{service}{path.removeprefix('/secrets')}" for name, path in variables.items() if name.endswith("_FILE")
-        }
-        assert files == {path for path in generated if path.startswith(f"{service}/")} - unused
-
-
-def test_external_namespaces_reach_only_their_ports() -> None:
-    policies = {
-        item["metadata"]["name"]: item for item in load_yaml("k8s/components/network-policy/network-policy.yaml")
-    }
-
-    def allowed_ports(policy: str) -> set[int]:
-        ports = policies[policy]["spec"]["ingress"][0]["ports"]
-        return {number for port in ports for number in range(port["port"], port["endPort"] + 1)}
-
-    internal = [service for service in SERVICES if service.name != "psp"]
-    assert allowed_ports("callers") == {port for service in internal for port in service.public_ports}
-    assert allowed_ports("operators") == {port for service in internal for port in service.admin_ports}
-    assert {service.admin_http_port for service in SERVICES} <= allowed_ports("observers")
-    assert not allowed_ports("observers") & {port for service in SERVICES for port in service.public_ports}
-
-
-def test_tls_overlays_cover_every_service() -> None:
-    tls_services = load_yaml("docker-compose.tls.yml")[0]["services"]
-    component = load_yaml("k8s/components/tls/kustomization.yaml")[0]["patches"]
-    patched = {item["target"]["name"]: item["patch"] for item in component if item["target"]["kind"] == "Deployment"}
-    assert set(patched) == set(SERVICE_NAMES)
-    for service in SERVICES:
-        variable = f"{service.env_prefix}TLS_DIRECTORY"
-        for name in compose_replicas(service.name):
-            assert tls_services[name]["environment"] == {variable: "/secrets/tls"}
-        assert f"{{name: {variable}, value: /tls}}" in patched[service.name]
-
-
-def test_prometheus_tls_config_differs_only_in_tls() -> None:
-    plain, with_tls = (load_yaml(f"deploy/observability/prometheus{tls}.yml")[0] for tls in ("", "-tls"))
-    (job,) = with_tls["scrape_configs"]
-    assert job.pop("scheme") == "https" and len(job.pop("tls_config")) == 3
-    assert with_tls == plain
-
-
-@pytest.mark.parametrize("path", ["docker-compose.yml", "k8s/overlays/dev/postgres.yaml"])
-@pytest.mark.parametrize("setting", ["max_prepared_transactions", "default_statistics_target"])
-def test_deployed_postgres_settings_match_the_local_ones(path: str, setting: str) -> None:
-    assert f"- --{setting}={postgres.SETTINGS[setting]}\n" in (ROOT / path).read_text()
+        owner = item["metadata"]["name"].removesuffix("-secrets").replace("-", "_")
+        assert all(path.startswith(f"secrets/{owner}/") for path in item["files"]), owner

@@ -1,4 +1,4 @@
-"""Tests that the alerts, dashboards and scrape targets match the code, without running Prometheus."""
+"""Tests that the alerts and dashboards match the code, without running Prometheus."""
 
 import re
 from importlib import import_module
@@ -6,7 +6,6 @@ from importlib import import_module
 from dockyard.participant import grpc_command_stream
 from dockyard.telemetry import metrics
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
-from tests.shop_system import SERVICES
 
 METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")
 
@@ -32,10 +31,3 @@ def test_every_alert_has_a_runbook() -> None:
     alerts = re.findall(r"- alert: (\w+)", (CONFIG_DIR / "alerts.yml").read_text())
     _, _, runbook = (ROOT / "docs" / "observability.md").read_text().partition("## Alerts")
     assert re.findall(r"^### (\w+)$", runbook, re.MULTILINE) == alerts
-
-
-def test_prometheus_targets_match_compose() -> None:
-    compose, targets = (ROOT / "docker-compose.yml").read_text(), (CONFIG_DIR / "targets.yml").read_text()
-    for service in SERVICES:
-        assert f'["{service.name}-admin:{service.admin_http_port}"]' in targets
-        assert f"{{aliases: [{service.name}-admin]}}" in compose

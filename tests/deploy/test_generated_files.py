@@ -1,0 +1,145 @@
+"""Tests of `dockyard deploy generate` in a new project. `make k8s-check` also builds that project's overlays."""
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+import yaml
+
+from dockyard_cli.deployment import create_deployment, find_changes, write_generated_files
+from dockyard_cli.remote_deployment import RemoteDeployment
+from dockyard_cli.system import SystemFileError
+from tests.deploy.conftest import create_secrets
+from tests.deploy.varied_project import FIRST_SERVICES, LATER_SERVICES, create_varied_project, write_system
+
+
+def snapshot(directory: Path) -> dict[str, str]:
+    files = (path for path in directory.rglob("*") if path.is_file() and path.name != "dockyard.toml")
+    return {str(path.relative_to(directory)): path.read_text() for path in files}
+
+
+def generate(directory: Path, *options: str) -> tuple[int, Any]:
+    command = [sys.executable, "-m", "dockyard_cli", "deploy", "generate", "--json", *options]
+    result = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, check=False)
+    return result.returncode, json.loads(result.stdout)
+
+
+def compose_services(directory: Path) -> dict[str, Any]:
+    return dict(yaml.safe_load((directory / "docker-compose.yml").read_text())["services"])
+
+
+def test_check_reports_stale_files_until_they_are_generated(tmp_path: Path) -> None:
+    create_deployment(write_system(tmp_path, FIRST_SERVICES))
+    write_system(tmp_path, FIRST_SERVICES + "[services.cars]")
+    before = snapshot(tmp_path)
+
+    code, report = generate(tmp_path, "--check")
+    assert code == 1 and {"docker-compose.yml", "k8s/base/cars.yaml"} < set(report["stale"])
+    assert snapshot(tmp_path) == before
+
+    assert generate(tmp_path) == (0, {"changed": report["stale"]})
+    assert generate(tmp_path, "--check") == (0, {"stale": []})
+
+
+def test_an_edited_or_deleted_file_is_stale(tmp_path: Path) -> None:
+    system = create_varied_project(tmp_path)
+    edited, deleted = tmp_path / "k8s/base/trips.yaml", tmp_path / "docker-compose.yml"
+    edited.write_text(edited.read_text().replace("256Mi", "1Gi"))
+    deleted.unlink()
+    assert find_changes(system).keys() == {edited, deleted}
+
+
+def test_adding_services_later_gives_the_same_files_and_removing_them_leaves_none(tmp_path: Path) -> None:
+    """The files that the user owns are written only once, so this fails if one of them depends on the services."""
+    small, large = tmp_path / "small", tmp_path / "large"
+    for directory, text in {small: "", large: LATER_SERVICES + '[deploy]\nextras = ["tls"]'}.items():
+        directory.mkdir()
+        create_deployment(write_system(directory, FIRST_SERVICES + text))
+    small_files, large_files = snapshot(small), snapshot(large)
+
+    write_generated_files(write_system(small, (large / "dockyard.toml").read_text()))
+    write_generated_files(write_system(large, FIRST_SERVICES))
+
+    assert (snapshot(small), snapshot(large)) == (large_files, small_files)
+
+
+def test_the_users_files_and_copies_are_kept(tmp_path: Path) -> None:
+    system = create_varied_project(tmp_path)
+    (tmp_path / "Dockerfile").write_text("FROM scratch\n")
+    (tmp_path / "k8s/base/ingress.yaml").write_text("kind: Ingress\n")
+    shutil.copytree(tmp_path / "k8s/overlays/dev", tmp_path / "k8s/overlays/staging")
+    assert create_deployment(system) == []
+
+
+def test_a_hand_written_file_is_not_overwritten(tmp_path: Path) -> None:
+    (tmp_path / "docker-compose.yml").write_text("services: {}\n")
+    system = write_system(tmp_path, FIRST_SERVICES)
+    assert write_generated_files(system) == []
+    with pytest.raises(SystemFileError, match="has no Dockerfile"):
+        find_changes(system)
+    with pytest.raises(SystemFileError, match=r"docker-compose\.yml is not marked as generated"):
+        create_deployment(system)
+    assert snapshot(tmp_path) == {"docker-compose.yml": "services: {}\n"}
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        *(
+            (f"[services.{name}]", "cannot have a service of this name")
+            for name in ("jaeger", "trips_admin", "no", "a_")
+        ),
+        ('deploy = {simulates = "https://hotels.example"}', "can only be called through `http_peers`"),
+        ("deploy = {memory = 512}", r"\[services.hotels.deploy\]: unknown key `memory`"),
+        ('[deploy]\nextras = ["helm"]', r"\[deploy\]: Invalid enum value 'helm'"),
+    ],
+)
+def test_a_system_that_cannot_be_deployed_changes_no_file(tmp_path: Path, text: str, message: str) -> None:
+    create_deployment(write_system(tmp_path, FIRST_SERVICES))
+    before = snapshot(tmp_path)
+    with pytest.raises(SystemFileError, match=message):
+        write_generated_files(write_system(tmp_path, FIRST_SERVICES + text))
+    assert snapshot(tmp_path) == before
+
+
+def test_compose_passes_on_a_services_options_and_settings(tmp_path: Path) -> None:
+    create_varied_project(tmp_path)
+    container = compose_services(tmp_path)["gift-cards"]
+    environ = {name.removeprefix("DOCKYARD_GIFT_CARDS_"): value for name, value in container["environment"].items()}
+    assert (container["command"], container["mem_limit"]) == (["vouchers"], "512m")
+    # Compose reads $$ as a dollar sign.
+    assert environ["GREETING"] == "it's $$5: on"
+    assert {"gifts.example", "gift-cards-admin"} < set(environ["ALLOWED_HOSTS"].split(","))
+    assert json.loads(environ["PEERS"]) == {
+        "hotels": "hotels-grpc:9212",
+        "mail": "http://mail-http:8204",
+        "bank": "http://bank-http:8205",
+        "visas": "https://visas.example:8443/v1",
+    }
+
+
+def test_the_cli_finds_a_service_with_an_underscore_in_its_name(tmp_path: Path) -> None:
+    create_varied_project(tmp_path)
+    target = RemoteDeployment.from_file(create_secrets(tmp_path / "secrets", cwd=tmp_path) / "tools/target.json")
+    container = compose_services(tmp_path)[str(urlsplit(target.urls["gift_cards"]).hostname)]
+    assert container["networks"]["gift-cards-data"]["aliases"] == [urlsplit(target.admin_urls["gift_cards"]).hostname]
+
+
+def test_a_service_with_its_own_issuer_gets_no_development_key(tmp_path: Path) -> None:
+    create_deployment(write_system(tmp_path, FIRST_SERVICES + 'settings = {auth_issuer = "https://login.example"}'))
+    services = compose_services(tmp_path)
+    assert [name for name in ("trips", "hotels") if "development_key" in str(services[name]["environment"])] == [
+        "trips"
+    ]
+
+
+def test_no_host_port_is_published_twice(tmp_path: Path) -> None:
+    create_deployment(write_system(tmp_path, FIRST_SERVICES + "".join(f"[services.s{n}]\n" for n in range(40))))
+    ports = [port.rpartition(":")[0] for item in compose_services(tmp_path).values() for port in item.get("ports", ())]
+    ports.remove("127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86")
+    assert len(set(ports)) == len(ports) == 42 * 4 + 1

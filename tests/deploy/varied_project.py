@@ -1,0 +1,46 @@
+"""The deployment files of a new project whose services differ in every way that the templates distinguish."""
+
+from pathlib import Path
+
+from dockyard_cli import System
+from dockyard_cli.deployment import create_deployment, write_generated_files
+
+FIRST_SERVICES = """
+name = "travel_agency"
+sources = ["services"]
+
+[services.trips]
+peers = ["hotels"]
+
+[services.hotels]
+"""
+LATER_SERVICES = """
+[services.gift_cards]
+package = "vouchers"
+peers = ["hotels"]
+http_peers = ["mail", "bank"]
+external_peers = {visas = "https://visas.example:8443/v1"}
+settings = {greeting = "it's $5: on", allowed_hosts = "gifts.example"}
+deploy = {memory_mib = 512}
+
+[services.mail]
+grpc = false
+redis = false
+
+[services.bank]
+deploy = {simulates = "https://bank.example"}
+"""
+
+
+def write_system(directory: Path, text: str) -> System:
+    (directory / "services").mkdir(exist_ok=True)
+    (directory / "dockyard.toml").write_text(text)
+    return System.find(directory)
+
+
+def create_varied_project(directory: Path) -> System:
+    """Create the deployment files for two services, then add more services and generate again."""
+    create_deployment(write_system(directory, FIRST_SERVICES))
+    system = write_system(directory, FIRST_SERVICES + LATER_SERVICES)
+    write_generated_files(system)
+    return system
