@@ -266,6 +266,10 @@ k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply, upgrade and roll back the overlays 
 compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Test Docker Compose under load: upgrade, rollback, backup and restore
 	$(BIN)/python -m pytest tests/deploy/compose_checks.py $(ARGS)
 
+.PHONY: test-project-compose
+test-project-compose: $(STAMP) ## Generate a project, add a service, and run a saga in its Compose file; needs Docker
+	$(BIN)/python -m pytest tests/deploy/project_compose_checks.py $(ARGS)
+
 .PHONY: test-unit
 test-unit: $(STAMP) ## Run the tests that start no process and open no socket
 	$(BIN)/python -m pytest tests/unit tests/transcripts tests/simulation $(ARGS)

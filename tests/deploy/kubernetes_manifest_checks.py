@@ -214,7 +214,7 @@ def test_grace_period_covers_graceful_shutdown(manifests: Sequence[Manifest]) ->
 
 
 def test_rollout_migrates_first_and_has_no_unavailable_pods(manifests: Sequence[Manifest]) -> None:
-    for name, item in service_deployments(manifests).items():
+    for item in service_deployments(manifests).values():
         first, *others = item["spec"]["template"]["spec"]["initContainers"]
         container = item["spec"]["template"]["spec"]["containers"][0]
         assert (first["args"], others) == ([*container["args"], "migrate"], [])
