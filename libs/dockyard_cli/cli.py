@@ -36,13 +36,14 @@ RICH_HELP_WIDTH_MIN = 80
 
 # The sections of `dockyard --help` and their commands, in display order. Unlisted commands go under "Commands".
 HELP_SECTIONS: Mapping[str, Sequence[str]] = {
+    "Generate code": ("new", "vendor"),
     "Run the platform": ("up", "down", "restart", "status", "install-servers"),
     "Use the services": ("token", "call"),
     "Inspect": ("logs", "trace", "audit"),
     "Repair": ("tx", "dead-letters", "rebuild-projection"),
     "Prepare a deployment": ("migrate", "deploy", "secrets", "databases"),
 }
-DESCRIPTION = "Run, inspect and repair the services that dockyard.toml describes."
+DESCRIPTION = "Generate, run, inspect and repair the services that dockyard.toml describes."
 
 
 class NarrowTerminalHelpCommand(TyperCommand):

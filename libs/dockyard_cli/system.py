@@ -28,6 +28,7 @@ HOST = "127.0.0.1"
 FILE_NAME = "dockyard.toml"
 # Names the file directly, so that commands work from any directory.
 FILE_ENV = "DOCKYARD_SYSTEM"
+DEFAULT_CONTRACTS = "contracts"
 FIRST_DEFAULT_PORT = 8201
 ADMIN_PORT_DISTANCE = 20
 GRPC_PORT_DISTANCE = 1000
@@ -193,6 +194,7 @@ class System:
         services: The services by name.
         plugin: Key `plugin`: a module whose variable `plugin` is a `Plugin`.
         invariants: Key `invariants`: a module with the invariants that `dockyard audit` checks.
+        contracts: Key `contracts`: the package to which `dockyard new service` adds a participant's contract.
         has_fixed_ports: True if the file chooses a port. Otherwise `dockyard up` moves to free ports when it must.
         deploy: Table `deploy`: options for the generated deployment files.
     """
@@ -203,6 +205,7 @@ class System:
     services: Mapping[str, ServiceSpec]
     plugin: str = ""
     invariants: str = ""
+    contracts: str = DEFAULT_CONTRACTS
     has_fixed_ports: bool = False
     deploy: DeployOptions = field(default_factory=DeployOptions)
 
@@ -317,6 +320,11 @@ def describe_missing_file(directory: Path | None = None) -> str:
     )
 
 
+def default_name(directory: Path) -> str:
+    """Return a valid name for a system, derived from the name of its directory."""
+    return re.sub(r"[^a-z0-9]+", "_", directory.name.lower()).lstrip("_0123456789")[:28].rstrip("_") or "system"
+
+
 class _ServiceTable(msgspec.Struct):
     peers: tuple[str, ...] = ()
     http_peers: tuple[str, ...] = ()
@@ -336,6 +344,7 @@ class _SystemTable(msgspec.Struct):
     plugin: str = ""
     invariants: str = ""
     deploy: dict[str, Any] = {}
+    contracts: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z_]\w*(\.[A-Za-z_]\w*)*\Z")] = DEFAULT_CONTRACTS
     services: dict[str, dict[str, Any]] = {}
 
 
@@ -353,7 +362,7 @@ def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
     file = _convert(values, _SystemTable, "")
     if not file.services:
         raise ValueError("no service is declared: add a line `[services.NAME]` for each one")
-    name = file.name or re.sub(r"[^a-z0-9]+", "_", directory.name.lower()).lstrip("_0123456789")[:28] or "system"
+    name = file.name or default_name(directory)
     _check_name(name, "name")
     sources = [(directory / source).resolve() for source in file.sources]
     if missing := [source for source in sources if not source.is_dir()]:
@@ -367,6 +376,7 @@ def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
         services,
         file.plugin,
         file.invariants,
+        file.contracts,
         has_fixed_ports=any(table.port for table in tables.values()),
         deploy=_convert(file.deploy, DeployOptions, "[deploy]: "),
     )
@@ -380,7 +390,7 @@ def _parse_services(tables: Mapping[str, _ServiceTable]) -> dict[str, ServiceSpe
     services: dict[str, ServiceSpec] = {}
     used: dict[int, str] = {}
     for name in sorted(tables, key=lambda name: tables[name].port is None):
-        service = services[name] = _parse_service(name, tables[name], tables[name].port or _default_port(used))
+        service = services[name] = _parse_service(name, tables[name], tables[name].port or find_unused_port(used))
         if shared := service.ports.keys() & used.keys():
             port = min(shared)
             raise ValueError(f"{used[port]} and {service.ports[port]} both use port {port}: change one `port`")
@@ -388,10 +398,11 @@ def _parse_services(tables: Mapping[str, _ServiceTable]) -> dict[str, ServiceSpe
     return {name: services[name] for name in tables}
 
 
-def _default_port(used: Collection[int]) -> int:
+def find_unused_port(used: Collection[int], first: int = FIRST_DEFAULT_PORT) -> int:
+    """Return the lowest `port` from `first` on with which a service has none of the `used` ports."""
     grpc_distances = (GRPC_PORT_DISTANCE, INTERNAL_GRPC_PORT_DISTANCE, GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE)
     distances = (0, ADMIN_PORT_DISTANCE, *grpc_distances)
-    return next(port for port in count(FIRST_DEFAULT_PORT) if all(port + step not in used for step in distances))
+    return next(port for port in count(first) if all(port + step not in used for step in distances))
 
 
 def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:

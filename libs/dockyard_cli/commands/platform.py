@@ -16,7 +16,7 @@ from dockyard_cli.options_and_output import (
     print_stderr,
 )
 from dockyard_cli.plugins import Plugin
-from dockyard_cli.system import System
+from dockyard_cli.system import System, find_file
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -309,6 +309,8 @@ def restart(
         raise InvalidRequestError(
             "only a local instance can be restarted: use `docker compose restart` or `kubectl rollout restart`"
         )
+    if find_file():
+        platform.check_services(System.find())
     system = platform.state.system
     assert system is not None
     if unknown := {*(which or ())} - {*system.services}:

@@ -33,7 +33,7 @@ from dockyard_cli.local.service_config import (
     with_replicas,
 )
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
-from dockyard_cli.system import HOST, ServiceSpec
+from dockyard_cli.system import HOST, ServiceSpec, System
 
 # Covers all shutdown stages: the services, group by group, and then the servers.
 STOP_TIMEOUT_SECONDS = 60.0
@@ -44,6 +44,10 @@ ROLLING_RESTART_TIMEOUT_SECONDS = READY_TIMEOUT_SECONDS + 25.0
 
 def _ignore(_: str) -> None:
     """Discard a progress message. This is the default callback when the caller wants no progress output."""
+
+
+def _list_calls(system: System) -> list[tuple[str, frozenset[str]]]:
+    return [(name, frozenset((*service.peers, *service.http_peers))) for name, service in system.services.items()]
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +144,7 @@ class LocalPlatform(TokenSource):
         system = self.state.system
         if system is not None and system.name != options.system.name:
             raise HostEnvironmentError(f"{self._home.path} is already up with the system {system.name}: check --home")
+        self.check_services(options.system)
         if options.port_offset not in (None, offset):
             raise HostEnvironmentError(
                 f"{self._home.path} is already up with port offset {offset}: run `dockyard down` first, "
@@ -148,6 +153,21 @@ class LocalPlatform(TokenSource):
         if options.replicas and running != {*process_names(options.service_names, options.replicas)}:
             raise HostEnvironmentError(
                 f"{self._home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
+            )
+
+    def check_services(self, system: System) -> None:
+        """Raise `HostEnvironmentError` if `system` is the running one, but now has other services or peers.
+
+        The supervisor assigns databases, addresses and credentials only when it starts.
+        """
+        running = self.state.system
+        if running is None or running.name != system.name:
+            return
+        if changed := {*_list_calls(system)} ^ {*_list_calls(running)}:
+            names = ", ".join(sorted({name for name, _ in changed}))
+            raise HostEnvironmentError(
+                f"dockyard.toml has changed since the platform started (services or peers: {names}): "
+                "run `dockyard down`, and start it again"
             )
 
     def down(self) -> bool:

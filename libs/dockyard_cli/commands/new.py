@@ -1,0 +1,119 @@
+"""The `dockyard new project`, `dockyard new service` and `dockyard vendor` commands, which generate files."""
+
+import os
+import shlex
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dockyard_cli.options_and_output import JsonOption, escape_unprintable, print_line, print_result
+from dockyard_cli.system import System, SystemFileError, describe_missing_file, find_file
+
+if TYPE_CHECKING:
+    from dockyard_cli.generator.saga_step import SagaStepEdit
+
+
+def register(app: typer.Typer) -> None:
+    new = typer.Typer(help="Generate a project or a service.", no_args_is_help=True)
+    new.command()(project)
+    new.command()(service)
+    app.add_typer(new, name="new")
+    app.command()(vendor)
+
+
+def project(
+    directory: Annotated[Path, typer.Argument(help="A new or empty directory. Its name becomes the system's name.")],
+    framework: Annotated[
+        str,
+        typer.Option(
+            metavar="PATH|URL", help="Install the framework from a path or git URL, instead of a wheel in vendor/."
+        ),
+    ] = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Create a project with a coordinator, a participant, tests and deployment files.
+
+    The project gets a copy of this version of the framework, as a wheel. Its README says how to run it.
+    """
+    from dockyard_cli.generator.framework import Framework
+    from dockyard_cli.generator.project import create_project
+
+    files = create_project(directory, Framework.parse(framework) if framework else Framework.vendored())
+    lines = [
+        f"created {len(files)} files in {directory}",
+        "Start the system, and then send the request that README.md shows:",
+        f"    cd {shlex.quote(str(directory))} && make up",
+    ]
+    result = {"directory": str(directory.resolve()), "files": [*map(str, files)]}
+    _print_lines(result, as_json, lines)
+
+
+def service(
+    name: Annotated[str, typer.Argument(help="Name of the service and of its package, such as loyalty.")],
+    participant: Annotated[
+        bool, typer.Option("--participant", help="Perform a step of another service's saga. This is the default.")
+    ] = False,
+    coordinator: Annotated[bool, typer.Option("--coordinator", help="Run a saga of its own.")] = False,
+    called_by: Annotated[
+        str,
+        typer.Option(metavar="SERVICE", help="The participant's coordinator. Defaults to the only service with peers."),
+    ] = "",
+    grpc: Annotated[bool, typer.Option("--grpc", help="Add a gRPC API for clients. Sagas do not need it.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Add a service to the system in the current directory.
+
+    Writes its models, handlers, routes, first migration and tests, adds it to dockyard.toml, and regenerates the
+    deployment files. For a participant, it prints the step to add to the coordinator's saga.
+    """
+    from dockyard_cli.generator.saga_step import describe_step
+    from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
+
+    if coordinator and (participant or called_by):
+        raise typer.BadParameter("--coordinator cannot be combined with --participant or --called-by")
+    file = find_file()
+    if file is None:
+        raise SystemFileError(describe_missing_file())
+    system = System.load(file)
+    caller = "" if coordinator else choose_caller(system, called_by)
+    files = add_service(file, NewService(name, COORDINATOR if coordinator else PARTICIPANT, grpc), caller)
+    step = None if coordinator else describe_step(system, name, caller)
+    lines = [*(f"wrote {os.path.relpath(path)}" for path in files), "", *_describe_next_steps(name, caller, step)]
+    result = {"service": name, "called_by": caller or None, "files": [*map(str, files)], "step": step}
+    _print_lines(result, as_json, lines)
+
+
+def _describe_next_steps(name: str, caller: str, step: "SagaStepEdit | None") -> Iterator[str]:
+    if step is None:
+        yield f"To give its saga a participant, run `dockyard new service NAME --called-by {name}`."
+    else:
+        if not caller:
+            yield f'No service calls {name} yet: add "{name}" to the `peers` of a coordinator in dockyard.toml.'
+        module = os.path.relpath(step.file) if step.file else "the module that declares the saga"
+        yield f"Add this import to {module}, and this step before the pivot of {step.saga}:"
+        yield from ("", f"    {step.import_line}", f"    {step.step_line}", "")
+        yield "If instances of the saga may be unfinished, add the step in a new version of the saga instead."
+    yield "If the system is running, stop it with `dockyard down` and start it again."
+
+
+def vendor(as_json: JsonOption = False) -> None:
+    """Upgrade a generated project to this version of the framework.
+
+    Run the command of the newer Dockyard in the project's directory. It replaces the wheel and the pinned versions in
+    vendor/, and the lines of the requirements files that refer to the framework. It changes none of your code.
+    """
+    from dockyard_cli.generator.framework import vendor_framework
+
+    wheel = vendor_framework(Path(System.find().root))
+    message = f"wrote {os.path.relpath(wheel)}: run `make check test` to install and test it"
+    print_result({"wheel": str(wheel)}, as_json, lambda: message)
+
+
+def _print_lines(result: object, as_json: bool, lines: Iterable[str]) -> None:
+    """Print a result. Its lines are not wrapped, so that they can be copied."""
+    if as_json:
+        print_result(result, as_json, str)
+    else:
+        print_line("\n".join(map(escape_unprintable, lines)))

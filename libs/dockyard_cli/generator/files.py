@@ -1,0 +1,69 @@
+"""Rendering of the generator's templates, and writing of new files that can be undone."""
+
+import shutil
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import cache
+from pathlib import Path
+
+import jinja2
+
+from dockyard.errors import InvalidRequestError
+from dockyard_cli.local.errors import translate_write_errors
+
+
+class GeneratorError(InvalidRequestError):
+    """An error raised when a project or service cannot be generated as requested. The CLI exits with code 2."""
+
+
+def render(template: str, **values: object) -> str:
+    """Render a template, such as `participant/api.py`, with the given variables."""
+    return _create_environment().get_template(f"{template}.jinja").render(values)
+
+
+@cache
+def _create_environment() -> jinja2.Environment:
+    environment = jinja2.Environment(
+        loader=jinja2.PackageLoader("dockyard_cli.generator"),
+        autoescape=jinja2.select_autoescape(),
+        undefined=jinja2.StrictUndefined,
+        trim_blocks=True,
+        keep_trailing_newline=True,
+    )
+    # The position of an import depends on the service's name.
+    environment.filters["sort_lines"] = lambda text: "".join(sorted(text.splitlines(keepends=True)))
+    return environment
+
+
+def check_absent(paths: Iterable[Path]) -> None:
+    """Raise `GeneratorError` if one of the paths exists, because the generator never replaces a user's file."""
+    for path in paths:
+        if path.exists():
+            raise GeneratorError(f"{path} already exists: remove it, or choose another name")
+
+
+def write_files(files: Mapping[Path, str | bytes]) -> None:
+    """Write files, and create their directories. Raises `HostEnvironmentError` if that fails."""
+    for path, content in files.items():
+        with translate_write_errors(path, "choose another directory"):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+@contextmanager
+def undo_on_error(paths: Iterable[Path]) -> Iterator[None]:
+    """If the block fails, restore the files that existed, and remove the other paths and their new directories."""
+    contents, new = {}, set()
+    for path in paths:
+        if path.is_file():
+            contents[path] = path.read_bytes()
+        new |= {parent for parent in (path, *path.parents) if not parent.exists()}
+    try:
+        yield
+    except BaseException:
+        for path in new:
+            shutil.rmtree(path, ignore_errors=True)
+            with suppress(OSError):
+                path.unlink()
+        write_files({path: content for path, content in contents.items() if path.read_bytes() != content})
+        raise

@@ -1,0 +1,144 @@
+"""How a generated project gets the framework: as a wheel in its directory `vendor`, or from a path or URL (ADR 47)."""
+
+import base64
+import hashlib
+import io
+import re
+import zipfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from importlib import metadata
+from pathlib import Path
+from typing import Self
+
+import dockyard
+import dockyard_cli
+from dockyard_cli.generator.files import GeneratorError, undo_on_error, write_files
+
+DISTRIBUTION = "dockyard"
+CONSTRAINTS = Path("vendor/constraints.txt")
+REQUIREMENTS_FILES = ("requirements.txt", "requirements-dev.txt")
+WHEEL_METADATA = b"Wheel-Version: 1.0\nGenerator: dockyard\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+# Either form of the line that `Framework.requirement` returns.
+REQUIREMENT_LINE = re.compile(r"^(?:\./vendor/dockyard-\S+\.whl|dockyard)\[(?P<extras>[\w,]+)\](?: @ \S+)?", re.MULTILINE)
+# A dependency in a distribution's metadata, such as `greenlet[test]>=1; extra == "asyncio"`.
+DEPENDENCY = re.compile(r"""(?P<name>[\w.-]+)\s*(?:\[(?P<extras>.*?)\])?(?:.*extra == ["'](?P<only_for>.*?)["'])?""")
+
+
+@dataclass(frozen=True, slots=True)
+class Framework:
+    """The location from which a project installs the framework: a URL, or the relative path of the vendored wheel."""
+
+    location: str
+
+    @classmethod
+    def vendored(cls) -> Self:
+        """Return the location of the running framework's wheel in a project."""
+        return cls(f"./vendor/{DISTRIBUTION}-{metadata.version(DISTRIBUTION)}-py3-none-any.whl")
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Convert a URL, or the path of a wheel or source directory, to a location. Raises `GeneratorError`."""
+        if re.fullmatch(r"(git\+\w+|https)://\S+", text):
+            if re.match(r"[^/]+//[^/]*:[^/]*@|(git\+)?https?://[^/]*@", text):
+                raise GeneratorError("the framework's URL would be committed, so it must not contain credentials")
+            return cls(text)
+        path = Path(text).resolve()
+        if (path.suffix == ".whl" and path.is_file()) or (path / DISTRIBUTION / "__init__.py").is_file():
+            return cls(path.as_uri())
+        raise GeneratorError(
+            f"{text} is not the framework: pass its wheel, the directory `libs` of its repository, "
+            "or a URL such as git+https://HOST/dockyard.git@TAG#subdirectory=libs"
+        )
+
+    @property
+    def is_vendored(self) -> bool:
+        return "://" not in self.location
+
+    def requirement(self, extras: str) -> str:
+        """Return the line of a requirements file that installs the framework with some extras, such as `cli`."""
+        return f"{self.location}[{extras}]" if self.is_vendored else f"{DISTRIBUTION}[{extras}] @ {self.location}"
+
+    def create_files(self, root: Path) -> dict[Path, str | bytes]:
+        """Return the contents of the directory `vendor` of the project in `root`."""
+        wheel = {root / self.location: build_wheel()} if self.is_vendored else {}
+        return {root / CONSTRAINTS: list_constraints(), **wheel}
+
+
+def vendor_framework(root: Path) -> Path:
+    """Make a generated project use a copy of the running framework, and return the path of the wheel.
+
+    Raises:
+        GeneratorError: If the project's requirements do not refer to the framework.
+    """
+    framework = Framework.vendored()
+    files = framework.create_files(root)
+    for path in (root / name for name in REQUIREMENTS_FILES):
+        text = path.read_text(encoding="utf-8") if path.is_file() else ""
+        files[path], count = REQUIREMENT_LINE.subn(lambda line: framework.requirement(line["extras"]), text)
+        if not count:
+            raise GeneratorError(
+                f"{path} does not install the framework: run this command in a project from `dockyard new project`"
+            )
+    with undo_on_error(files):
+        write_files(files)
+    for old_wheel in {*root.glob(f"vendor/{DISTRIBUTION}-*.whl")} - files.keys():
+        old_wheel.unlink()
+    return root / framework.location
+
+
+def build_wheel() -> bytes:
+    """Pack the running framework as a wheel. The same files always give the same bytes.
+
+    This needs no source tree, build tool or network, and works for an editable installation too. See the "Binary
+    distribution format" of the Python Packaging User Guide.
+    """
+    info = f"{DISTRIBUTION}-{metadata.version(DISTRIBUTION)}.dist-info"
+    files = {**dict(_read_packages()), **dict(_read_metadata(info)), f"{info}/WHEEL": WHEEL_METADATA}
+    record = [f"{name},sha256={_digest(content)},{len(content)}\n" for name, content in files.items()]
+    files[f"{info}/RECORD"] = "".join([*record, f"{info}/RECORD,,\n"]).encode()
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w") as wheel:
+        for name, content in files.items():
+            entry = zipfile.ZipInfo(name)
+            entry.external_attr = 0o100644 << 16
+            wheel.writestr(entry, content, zipfile.ZIP_DEFLATED)
+    return buffer.getvalue()
+
+
+def _read_packages() -> Iterator[tuple[str, bytes]]:
+    for package in (dockyard, dockyard_cli):
+        directory = Path(package.__path__[0])
+        for path in sorted(directory.rglob("*")):
+            name = path.relative_to(directory.parent)
+            if path.is_file() and "__pycache__" not in name.parts:
+                yield name.as_posix(), path.read_bytes()
+
+
+def _read_metadata(info: str) -> Iterator[tuple[str, bytes]]:
+    """Yield the metadata files that came from the original wheel, and not from its installer."""
+    for path in sorted(metadata.files(DISTRIBUTION) or ()):
+        if path.parts[0] == info and path.parts[1] in ("METADATA", "entry_points.txt", "licenses"):
+            yield path.as_posix(), path.read_binary()
+
+
+def _digest(content: bytes) -> str:
+    return base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
+
+
+def list_constraints() -> str:
+    """Return a constraints file that pins the framework's direct and indirect dependencies to the installed versions."""
+    pins, seen, pending = set(), set(), {(DISTRIBUTION, extra) for extra in ("", "cli", "testing")}
+    while pending := pending - seen:
+        name, extra = current = pending.pop()
+        seen.add(current)
+        try:
+            distribution = metadata.distribution(name)
+        except metadata.PackageNotFoundError:  # Another platform needs it, or an extra that is not installed.
+            continue
+        if name != DISTRIBUTION:
+            pins.add(f"{distribution.name.lower()}=={distribution.version}\n")
+        for match in filter(None, map(DEPENDENCY.match, distribution.requires or ())):
+            if (match["only_for"] or "") == extra:
+                pending |= {(match["name"], item.strip()) for item in ("", *(match["extras"] or "").split(","))}
+    return "".join(["# Generated by `dockyard vendor`: the versions of the framework's dependencies.\n", *sorted(pins)])

@@ -1,0 +1,171 @@
+"""Generation of a new service: its package, contract and tests, and its entry in `dockyard.toml`."""
+
+import builtins
+import keyword
+import re
+import sys
+from dataclasses import dataclass
+from importlib.util import find_spec
+from pathlib import Path
+
+import tomlkit
+
+from dockyard_cli.deployment import write_generated_files
+from dockyard_cli.generator.files import GeneratorError, check_absent, render, undo_on_error, write_files
+from dockyard_cli.generator.grpc_stubs import compile_stubs
+from dockyard_cli.system import FILE_NAME, NAME_PATTERN, RESERVED_NAMES, System, find_unused_port
+
+PARTICIPANT, COORDINATOR = "participant", "coordinator"
+# The resource after which the gRPC API of each role is named.
+GRPC_APIS = {PARTICIPANT: "Item", COORDINATOR: "Booking"}
+# A contract is imported under its service's name, so it would hide these variables of a saga's module. The other names
+# are directories of a project.
+GENERATOR_NAMES = ("run", "service", "tx", "proto", "services", "tests", "vendor")
+
+
+@dataclass(frozen=True, slots=True)
+class NewService:
+    """A service to generate.
+
+    Attributes:
+        name: The name of the service and of its package.
+        role: `PARTICIPANT` or `COORDINATOR`.
+        grpc: True to add a gRPC API for clients, with a .proto file.
+        participant: A generated participant that the coordinator's saga calls. By default it has only local steps.
+    """
+
+    name: str
+    role: str
+    grpc: bool = False
+    participant: str = ""
+
+    def render(self, system: System, source: Path) -> dict[Path, str]:
+        """Return the service's files, with its package in the directory `source`."""
+        root, package, api = Path(system.root), source / self.name, GRPC_APIS[self.role]
+        modules = ["models.py", "handlers.py", "api.py"]
+        modules += ["saga.py"] if self.role == COORDINATOR else []
+        modules += ["grpc.py"] if self.grpc else []
+        templates = {
+            **{package / module: f"service/{module}" for module in ("main.py", "service.py")},
+            **{package / module: f"{self.role}/{module}" for module in modules},
+            package / "migrations/versions/v1_create_tables.py": f"{self.role}/migration.py",
+            root / f"tests/test_{self.name}.py": f"{self.role}/test.py",
+        }
+        if self.role == PARTICIPANT:
+            templates[_contracts_directory(system, source) / f"{self.name}.py"] = "participant/contract.py"
+        if self.grpc:
+            templates[root / f"proto/{self.name}/v1/{api.lower()}.proto"] = f"{self.role}/api.proto"
+        values = {
+            "name": self.name,
+            "hyphenated": self.name.replace("_", "-"),
+            "grpc": self.grpc,
+            "api": api,
+            "participant": self.participant,
+            "contracts": system.contracts,
+        }
+        return {package / "__init__.py": ""} | {path: render(name, **values) for path, name in templates.items()}
+
+
+def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]:
+    """Add a service to a system, and return the files that were written. After an error, nothing has changed.
+
+    Args:
+        file: The system's `dockyard.toml`.
+        service: What to generate.
+        caller: The service to whose `peers` the new one is added, if any.
+
+    Raises:
+        GeneratorError: If the name cannot be used, or the system has no place for a contract.
+        HostEnvironmentError: If a file cannot be written, or the protobuf compiler is missing.
+    """
+    system = System.load(file)
+    check_name(service.name, system)
+    source = _find_source(system, needs_contract=service.role == PARTICIPANT)
+    files = service.render(system, source)
+    if service.role == PARTICIPANT and not _contracts_directory(system, source).exists():
+        files |= render_contracts_package(system, source)
+    for path, text in [(path, text) for path, text in files.items() if path.suffix == ".proto"]:
+        stubs = compile_stubs(path.relative_to(Path(system.root, "proto")), text)
+        files |= {source / name: stub for name, stub in stubs.items()}
+    check_absent(files)
+    files[file] = _add_entry(file.read_text(encoding="utf-8"), system, service, caller)
+    with undo_on_error(files):
+        write_files(files)
+        return [*files, *write_generated_files(System.load(file))]
+
+
+def render_contracts_package(system: System, source: Path) -> dict[Path, str]:
+    """Return the files of an empty package of contracts."""
+    docstring = '"""What the services know about each other. A service imports these modules, never another service."""'
+    return {_contracts_directory(system, source) / "__init__.py": docstring + "\n"}
+
+
+def choose_caller(system: System, requested: str) -> str:
+    """Return the service that calls a new participant: the requested one, or the only one with `peers`, or "".
+
+    Raises:
+        GeneratorError: If the requested service does not exist, or several services have `peers`.
+    """
+    if requested and requested not in system.services:
+        raise GeneratorError(f"unknown service {requested}: choose --called-by from {', '.join(system.services)}")
+    callers = [requested] if requested else [name for name, service in system.services.items() if service.peers]
+    if len(callers) > 1:
+        raise GeneratorError(f"several services have peers: choose one of {', '.join(callers)} with --called-by")
+    return callers[0] if callers else ""
+
+
+def check_name(name: str, system: System) -> None:
+    """Raise `GeneratorError` unless `name` can be that of a new service, of its package and of its host."""
+    packages = {service.package for service in system.services.values()}
+    modules = [Path(source, name + suffix) for source in system.sources for suffix in ("", ".py")]
+    if not (NAME_PATTERN.fullmatch(name) and re.fullmatch(r"[a-z0-9]+(_[a-z0-9]+)*", name)):
+        problem = "must start with a-z, and have at most 28 of a-z, 0-9 and single underscores between them"
+    elif name in (*system.services, *packages):
+        problem = f"is already used in {FILE_NAME}"
+    elif name in (*RESERVED_NAMES, *GENERATOR_NAMES, system.contracts.partition(".")[0]):
+        problem = "is reserved"
+    elif keyword.iskeyword(name) or hasattr(builtins, name):
+        problem = "is a keyword or a built-in name of Python"
+    elif existing := [path for path in modules if path.exists()]:
+        problem = f"is already used by {existing[0]}"
+    elif name in sys.stdlib_module_names:
+        problem = "would hide a module of the standard library"
+    elif find_spec(name) is not None:
+        problem = "would hide an installed package"
+    else:
+        return
+    raise GeneratorError(f"the name {name!r} {problem}: choose another")
+
+
+def _contracts_directory(system: System, source: Path) -> Path:
+    return source.joinpath(*system.contracts.split("."))
+
+
+def _find_source(system: System, *, needs_contract: bool) -> Path:
+    """Return the source directory for a new service: the one with the contracts, or else the first."""
+    for source in map(Path, system.sources):
+        contracts = _contracts_directory(system, source)
+        if contracts.is_dir():
+            return source
+        if needs_contract and (module := contracts.with_suffix(".py")).is_file():
+            raise GeneratorError(
+                f"{module} is a module, but a new contract needs a package: move it to {contracts / '__init__.py'}, "
+                f"or name another package with the key `contracts` in {FILE_NAME}"
+            )
+    return Path(system.sources[0])
+
+
+def _add_entry(text: str, system: System, service: NewService, caller: str) -> str:
+    """Return the text of `dockyard.toml` with the new service. Comments and the ports of other services are kept."""
+    document = tomlkit.parse(text)
+    services = document["services"]
+    assert isinstance(services, dict)
+    if caller:
+        services[caller].setdefault("peers", []).append(service.name)
+    entry: dict[str, object] = {"peers": []} if service.role == COORDINATOR else {}
+    # Default ports follow the order of the entries, so a new last entry moves none.
+    if system.has_fixed_ports:
+        used = {port for other in system.services.values() for port in other.ports}
+        entry["port"] = find_unused_port(used, min(other.http_port for other in system.services.values()))
+    services[service.name] = entry
+    return tomlkit.dumps(document)
