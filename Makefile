@@ -232,14 +232,15 @@ wheel: $(CLI) ## Build the framework's wheel into dist/
 
 # The wheel's own metadata selects the dependencies. The constraints file pins their versions and hashes.
 .PHONY: test-example
-test-example: $(STAMP) wheel ## Install the wheel into an empty environment, and test examples/travel and its README there
+test-example: $(STAMP) wheel ## Install the wheel into an empty environment, and test examples/travel and a generated project there
 	@$(PYTHON) -m venv --clear --without-pip $(EXAMPLE)
 	@wheel=$$(ls -t dist/dockyard-*.whl | head -n 1) && \
 	  hash=$$($(BIN)/python -m pip hash $$wheel | tail -n 1) && \
 	  echo "./$$wheel[testing] $$hash" > $(EXAMPLE)/wheel.txt
 	$(INSTALL) --python $(EXAMPLE) --compile-bytecode -r $(EXAMPLE)/wheel.txt -c requirements/dev.txt
 	@ln -s ../servers $(EXAMPLE)/servers
-	DOCKYARD_EXAMPLE_VENV=$(CURDIR)/$(EXAMPLE) $(BIN)/python -m pytest --capture=no tests/examples/wheel_checks.py $(ARGS)
+	DOCKYARD_EXAMPLE_VENV=$(CURDIR)/$(EXAMPLE) $(BIN)/python -m pytest --capture=no \
+	  tests/examples/wheel_checks.py tests/examples/generator_checks.py $(ARGS)
 
 .PHONY: images
 images: ## Build the service image and the CLI image

@@ -28,7 +28,9 @@ def find_shop_words(text: str) -> list[str]:
     """Return the shop's terms in prose or code. Identifiers are split into words first."""
     words = re.sub(r"(?<=[a-z])(?=[A-Z])|[_-]", " ", text).lower()
     # SQLAlchemy's pool has an event of this name, and GitHub has an action.
-    return [match[0] for match in SHOP_WORDS.finditer(re.sub(r'"checkout", self| on checkout|actions/checkout', "", words))]
+    return [
+        match[0] for match in SHOP_WORDS.finditer(re.sub(r'"checkout", self| on checkout|actions/checkout', "", words))
+    ]
 
 
 def defining_file(module: str, name: str) -> Path:

@@ -20,7 +20,9 @@ CONSTRAINTS = Path("vendor/constraints.txt")
 REQUIREMENTS_FILES = ("requirements.txt", "requirements-dev.txt")
 WHEEL_METADATA = b"Wheel-Version: 1.0\nGenerator: dockyard\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 # Either form of the line that `Framework.requirement` returns.
-REQUIREMENT_LINE = re.compile(r"^(?:\./vendor/dockyard-\S+\.whl|dockyard)\[(?P<extras>[\w,]+)\](?: @ \S+)?", re.MULTILINE)
+REQUIREMENT_LINE = re.compile(
+    r"^(?:\./vendor/dockyard-\S+\.whl|dockyard)\[(?P<extras>[\w,]+)\](?: @ \S+)?", re.MULTILINE
+)
 # A dependency in a distribution's metadata, such as `greenlet[test]>=1; extra == "asyncio"`.
 DEPENDENCY = re.compile(r"""(?P<name>[\w.-]+)\s*(?:\[(?P<extras>.*?)\])?(?:.*extra == ["'](?P<only_for>.*?)["'])?""")
 
@@ -127,7 +129,7 @@ def _digest(content: bytes) -> str:
 
 
 def list_constraints() -> str:
-    """Return a constraints file that pins the framework's direct and indirect dependencies to the installed versions."""
+    """Return a constraints file that pins all dependencies of the framework to the installed versions."""
     pins, seen, pending = set(), set(), {(DISTRIBUTION, extra) for extra in ("", "cli", "testing")}
     while pending := pending - seen:
         name, extra = current = pending.pop()

@@ -1,0 +1,147 @@
+"""Checks of a generated project, made from the installed wheel as a user would. `make test-example` runs them."""
+
+import json
+import os
+import re
+import subprocess
+import tempfile
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.architecture.source_files import ROOT
+from tests.waiting import eventually
+
+VENV = Path(os.environ["DOCKYARD_EXAMPLE_VENV"])
+HOW_TO = (ROOT / "docs/how-to/add-a-service.md").read_text()
+DOCUMENTED_ADDRESS = "127.0.0.1:8201"
+
+
+class Project:
+    """A shell in a new project. Only the command that generates the project comes from outside it."""
+
+    def __init__(self, parent: Path) -> None:
+        self.directory = parent / "my-system"
+        self.directory.mkdir()
+        self.address = DOCUMENTED_ADDRESS
+        ignored = ("PYTHON", "PYTEST", "MAKE", "MFLAGS", "ARGS", "DOCKYARD", "VIRTUAL_ENV")
+        self.environ = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
+        self.environ["DOCKYARD_HOME"] = str(parent / "home")
+
+    def run(self, command: str) -> str:
+        # As the README says: if the default port is busy, use the address that `make up` has printed.
+        command = command.replace(DOCUMENTED_ADDRESS, self.address)
+        result = subprocess.run(
+            ["bash", "-ec", command], cwd=self.directory, env=self.environ, capture_output=True, text=True, check=False
+        )
+        assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
+        if started := re.search(r"^bookings +http://(\S+)", result.stdout, re.MULTILINE):
+            self.address = started[1]
+        return result.stdout
+
+    def activate(self) -> None:
+        self.environ["PATH"] = f"{self.directory / '.venv/bin'}{os.pathsep}{self.environ['PATH']}"
+
+    def add_step(self, printed: str) -> None:
+        """Make the edit that `dockyard new service` has printed."""
+        match = re.search(r"import to (\S+), .* pivot of (\w+):\n\n +(.*)\n +(.*)\n", printed)
+        assert match, printed
+        file, saga, import_line, step_line = match.groups()
+        text = (self.directory / file).read_text().replace("from dockyard ", f"{import_line}\nfrom dockyard ", 1)
+        (self.directory / file).write_text(re.sub(rf"\n\n(#.*\n@{saga}\.pivot)", rf"{step_line}\n\n\n\1", text))
+
+
+def read_blocks(page: str, language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)\n```$", page, re.MULTILINE | re.DOTALL)
+
+
+def read_commands(page: str) -> list[list[str]]:
+    """Return the commands of each shell block of a page."""
+    return [re.split(r"(?<!\\)\n", block) for block in read_blocks(page, "sh")]
+
+
+@pytest.fixture(scope="module")
+def project() -> Iterator[Project]:
+    with tempfile.TemporaryDirectory(prefix="dockyard-project-") as directory:
+        # Under root, PostgreSQL runs as another user, which needs permission to traverse this directory.
+        Path(directory).chmod(0o711)
+        project = Project(Path(directory))
+        project.run(f"{VENV}/bin/dockyard new project .")
+        yield project
+        project.run(f"{VENV}/bin/dockyard down")
+
+
+def test_the_vendored_wheel_has_the_files_of_the_built_one(project: Project) -> None:
+    def read(path: Path) -> dict[str, bytes]:
+        with zipfile.ZipFile(path) as wheel:
+            return {name: wheel.read(name) for name in wheel.namelist() if not name.endswith(("/RECORD", "/WHEEL"))}
+
+    (vendored,) = project.directory.glob("vendor/*.whl")
+    assert read(vendored) == read(ROOT / "dist" / vendored.name)
+
+
+def test_a_user_runs_the_project_and_adds_services(project: Project) -> None:
+    follow_the_readme(project)
+    project.activate()
+    add_a_participant(project)
+    add_a_coordinator_and_grpc(project)
+    upgrade_the_framework(project)
+
+
+def follow_the_readme(project: Project) -> None:
+    readme = (project.directory / "README.md").read_text()
+    ((start, request),) = read_commands(readme)
+    project.run(start)
+    assert [re.sub(r"booking_\w+", "booking_…", project.run(request))] == read_blocks(readme, "text")
+    assert re.search(r"^=+ \d+ passed in ", project.run("make check test"), re.MULTILINE)
+
+
+def add_a_participant(project: Project) -> None:
+    (generate,), (format_code, restart, request), (trace, test), _ = read_commands(HOW_TO)
+    printed = project.run(generate)
+    assert read_blocks(HOW_TO, "text")[0] in printed
+    project.add_step(printed)
+    project.run(format_code)
+    # The system that is still running cannot load the new service, and must say so.
+    for command in ("dockyard up --detach", "dockyard restart"):
+        assert "run `dockyard down`" in project.run(f"! {command} 2>&1")
+    project.run(restart)
+    booking = json.loads(project.run(request))
+    assert booking["status"] == "confirmed"
+
+    def check_trace() -> None:
+        assert re.search(r" loyalty ", project.run(trace.replace("BOOKING_ID", booking["id"])))
+
+    eventually(check_trace)
+    project.run("dockyard audit")
+    project.run("make down")
+    project.run(test)
+    project.run("pytest tests/test_bookings.py -k confirmed_or_rejected")
+    assert "\n  loyalty:\n" in (project.directory / "docker-compose.yml").read_text()
+    manifests = "".join(path.read_text() for path in project.directory.glob("k8s/base/**/*.yaml"))
+    assert re.search(r"^kind: Deployment\nmetadata:\n  name: loyalty$", manifests, re.MULTILINE)
+
+
+def add_a_coordinator_and_grpc(project: Project) -> None:
+    coordinator, participant = read_commands(HOW_TO)[-1]
+    project.run(coordinator)
+    project.add_step(project.run(participant))
+    # This coordinator has no participant.
+    project.run("dockyard new service name_of_twenty_eight_letters --coordinator --grpc")
+    stubs = {path: path.read_text() for path in project.directory.glob("services/*/v1/*_pb2*")}
+    assert stubs
+    for path in stubs:
+        path.unlink()
+    project.run("make proto fmt check")
+    assert {path: path.read_text() for path in stubs} == stubs
+    project.run("pytest tests/test_{rentals,bikes,name_of*}.py -k 'not crash and not TestReserve'")
+
+
+def upgrade_the_framework(project: Project) -> None:
+    """Damage the installed framework, to see that an upgrade replaces it although the version number is the same."""
+    (module,) = project.directory.glob(".venv/lib/*/site-packages/dockyard/errors.py")
+    module.unlink()
+    project.run(f"{VENV}/bin/dockyard vendor && make install")
+    assert module.exists()

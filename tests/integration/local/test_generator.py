@@ -1,0 +1,162 @@
+"""Tests of `dockyard new` that run no generated service. tests/examples/generator_checks.py runs them."""
+
+import shutil
+import subprocess
+import sys
+import zipfile
+from importlib.metadata import version
+from pathlib import Path
+
+import pytest
+
+from dockyard_cli.generator.files import GeneratorError
+from dockyard_cli.generator.framework import Framework, vendor_framework
+from dockyard_cli.generator.project import create_project
+from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
+from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.system import System
+from tests.architecture.source_files import ROOT
+from tests.examples.travel_copy import copy_travel
+from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
+
+LOYALTY = NewService("loyalty", PARTICIPANT)
+GIT_URL = "git+ssh://git@git.example/dockyard.git@v1#subdirectory=libs"
+
+
+@pytest.fixture(scope="module")
+def pristine(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("generated") / "My System!"
+    assert str(directory / "README.md") in run_json("new", "project", str(directory))["files"]
+    return directory
+
+
+@pytest.fixture
+def file(pristine: Path, tmp_path: Path) -> Path:
+    """Return the `dockyard.toml` of a new project."""
+    return shutil.copytree(pristine, tmp_path / "project") / "dockyard.toml"
+
+
+def snapshot(directory: Path) -> dict[Path, bytes | None]:
+    return {path: path.read_bytes() if path.is_file() else None for path in directory.rglob("*")}
+
+
+def test_project_pins_its_dependencies_and_vendors_the_framework(file: Path) -> None:
+    assert System.load(file).name == "my_system"
+    wheel = f"vendor/dockyard-{version('dockyard')}-py3-none-any.whl"
+    assert f"\n./{wheel}[cli]\n" in file.with_name("requirements.txt").read_text()
+    with zipfile.ZipFile(file.parent / wheel) as archive:
+        assert archive.read("dockyard/errors.py") == (ROOT / "libs/dockyard/errors.py").read_bytes()
+    pins = dict(line.split("==") for line in (file.parent / "vendor/constraints.txt").read_text().splitlines()[1:])
+    # A direct dependency, an indirect one, one of a dependency's extra, and one of the framework's extra.
+    assert all(pins[name] == version(name) for name in ("fastapi", "anyio", "greenlet", "pytest"))
+    assert not pins.keys() & {"dockyard", "hypothesis"}
+
+
+@pytest.mark.parametrize("configuration", ["the project's", "this repository's"])
+def test_generated_code_passes_ruff_whatever_its_name(file: Path, configuration: str) -> None:
+    for letter, role in (("a", PARTICIPANT), ("z", COORDINATOR)):
+        add_service(file, NewService(letter, role, grpc=True))
+    for letter, role in (("z", PARTICIPANT), ("a", COORDINATOR)):
+        add_service(file, NewService(f"{letter}_name_with_28_characters_xx", role, grpc=True))
+    if configuration == "this repository's":
+        shutil.copy(ROOT / "pyproject.toml", file.parent)
+        (file.parent / "libs/dockyard").mkdir(parents=True)
+    for command in (["check"], ["format", "--diff"]):
+        subprocess.run([sys.executable, "-m", "ruff", *command, "--no-cache", "."], cwd=file.parent, check=True)
+
+
+@pytest.mark.parametrize("ports", [("", ""), ("port = 8300\n", "port = 8301\n"), ("", "port = 8201\n")])
+def test_new_entry_keeps_comments_and_ports(tmp_path: Path, ports: tuple[str, str]) -> None:
+    file = tmp_path / "dockyard.toml"
+    text = '# First.\n[services.one]\n{}peers = ["two"]  # Second.\n\n[services.two]\n{}'.format(*ports)
+    file.write_text(text)
+    before = System.load(file).services
+    result = run_json("new", "service", "loyalty", DOCKYARD_SYSTEM=str(file))
+    assert (result["called_by"], result["step"]["import_line"]) == ("one", "from contracts import loyalty")
+    assert file.read_text().startswith(text.replace('["two"]', '["two", "loyalty"]') + "\n[services.loyalty]\n")
+    after = System.load(file).services
+    assert all(after[name].ports == service.ports for name, service in before.items())
+    assert (tmp_path / "contracts/__init__.py").exists()
+
+
+@pytest.mark.parametrize(
+    ("name", "problem"),
+    [
+        *((name, "must start with a-z") for name in ("", "Big", "a-b", "1a", "a_", "a__b", "../a", "a" * 29)),
+        ("bookings", "already used in dockyard.toml"),
+        ("invariants", "already used by"),
+        *((name, "is reserved") for name in ("redis", "contracts", "run")),
+        *((name, "keyword or a built-in") for name in ("class", "list")),
+        ("email", "standard library"),
+        ("fastapi", "installed package"),
+    ],
+)
+def test_unusable_name_is_rejected(pristine: Path, name: str, problem: str) -> None:
+    with pytest.raises(GeneratorError, match=problem):
+        add_service(pristine / "dockyard.toml", NewService(name, PARTICIPANT))
+
+
+def test_existing_file_is_never_replaced(file: Path, tmp_path: Path) -> None:
+    (file.parent / "tests/test_loyalty.py").write_text("mine")
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other/.gitignore").write_text("mine")
+    before = snapshot(tmp_path)
+    with pytest.raises(GeneratorError, match=r"test_loyalty\.py already exists"):
+        add_service(file, LOYALTY)
+    with pytest.raises(GeneratorError, match="gitignore already exists"):
+        create_project(tmp_path / "other", Framework.vendored())
+    with pytest.raises(GeneratorError, match="not an empty directory"):
+        create_project(file.parent, Framework.vendored())
+    assert snapshot(tmp_path) == before
+
+
+def test_failed_write_leaves_nothing_behind(file: Path) -> None:
+    (file.parent / "proto").write_text("a file where a directory is needed")
+    before = snapshot(file.parent)
+    with pytest.raises(HostEnvironmentError, match="cannot be written"):
+        add_service(file, NewService("loyalty", PARTICIPANT, grpc=True), "bookings")
+    assert snapshot(file.parent) == before
+
+
+def test_caller_must_be_unambiguous(file: Path) -> None:
+    add_service(file, NewService("rentals", COORDINATOR))
+    assert choose_caller(System.load(file), "") == "bookings"
+    add_service(file, LOYALTY, "rentals")
+    with pytest.raises(GeneratorError, match="one of bookings, rentals with --called-by"):
+        choose_caller(System.load(file), "")
+    with pytest.raises(GeneratorError, match="unknown service nothing"):
+        choose_caller(System.load(file), "nothing")
+
+
+def test_contracts_module_gets_advice_that_works(tmp_path: Path) -> None:
+    travel = copy_travel(tmp_path)
+    environ = {"DOCKYARD_SYSTEM": str(travel / "dockyard.toml")}
+    assert "contracts/__init__.py" in error_message(run_cli("new", "service", "cars", **environ), 2)
+    (travel / "contracts").mkdir()
+    (travel / "contracts.py").rename(travel / "contracts/__init__.py")
+    step = run_json("new", "service", "cars", **environ)["step"]
+    assert (step["file"], step["saga"]) == (str(travel / "trips/saga.py"), "booking")
+
+
+def test_project_can_install_the_framework_from_elsewhere_and_vendor_it_later(tmp_path: Path, pristine: Path) -> None:
+    assert Framework.parse(str(ROOT / "libs")).requirement("cli") == f"dockyard[cli] @ {(ROOT / 'libs').as_uri()}"
+    create_project(tmp_path, Framework.parse(GIT_URL))
+    assert f"\ndockyard[cli] @ {GIT_URL}\n" in (tmp_path / "requirements.txt").read_text()
+    assert not [*tmp_path.glob("vendor/*.whl")]
+    (tmp_path / "vendor/dockyard-0.0.1-py3-none-any.whl").touch()
+    wheel = vendor_framework(tmp_path)
+    assert [*tmp_path.glob("vendor/*.whl")] == [wheel]
+    for name in ("requirements.txt", "requirements-dev.txt"):
+        assert (tmp_path / name).read_text() == (pristine / name).read_text()
+
+
+@pytest.mark.parametrize("location", ["dockyard", str(ROOT), "git+https://token@git.example/dockyard.git"])
+def test_framework_is_never_a_bare_name_or_a_url_with_credentials(location: str) -> None:
+    with pytest.raises(GeneratorError):
+        Framework.parse(location)
+
+
+def test_vendor_refuses_a_system_that_was_not_generated(tmp_path: Path) -> None:
+    with pytest.raises(GeneratorError, match="does not install the framework"):
+        vendor_framework(tmp_path)
+    assert snapshot(tmp_path) == {}
