@@ -42,6 +42,10 @@ RESTATE_VERSION := 1.8.1
 DOCS_TOOLS := $(VENV)/.docs
 DOCS_PORT ?= 8000
 
+# The stamp file of the official AsyncAPI parser, which comes from npm.
+ASYNCAPI_PARSER_VERSION := 3.6.6
+ASYNCAPI_PARSER := $(VENV)/asyncapi/.$(ASYNCAPI_PARSER_VERSION)
+
 # The environment of `make test-minimum`. It is resolved afresh each time, so it is not pinned or hashed.
 MINIMUM := $(VENV)/minimum
 
@@ -104,6 +108,10 @@ $(STAMP): $(CLI) requirements/dev.txt
 $(DOCS_TOOLS): $(CLI) requirements/docs.txt
 	@echo "Installing the documentation tools into $(VENV)." >&2
 	@$(INSTALL) --python $(VENV) -r requirements/docs.txt
+	@touch $@
+
+$(ASYNCAPI_PARSER): $(UV)
+	@npm install --silent --ignore-scripts --prefix $(@D) @asyncapi/parser@$(ASYNCAPI_PARSER_VERSION)
 	@touch $@
 
 $(GENERATOR): requirements/generator.txt $(UV)
@@ -225,6 +233,12 @@ docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check i
 .PHONY: docs-serve
 docs-serve: docs ## Build the documentation site and serve it at http://127.0.0.1:8000; DOCS_PORT selects another port
 	$(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site $(DOCS_PORT)
+
+.PHONY: asyncapi-check
+asyncapi-check: $(STAMP) ## Validate the output of `dockyard asyncapi` with the official parser; needs npm
+	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(ASYNCAPI_PARSER) && \
+	  NODE_PATH=$(CURDIR)/$(VENV)/asyncapi/node_modules $(BIN)/python -m pytest tests/docs/asyncapi_checks.py $(ARGS); \
+	else echo "asyncapi-check skipped: install npm, which is needed to get the AsyncAPI parser."; fi
 
 .PHONY: wheel
 wheel: $(CLI) ## Build the framework's wheel into dist/

@@ -73,8 +73,8 @@ class PageWriter:
 
     def _render(self, source: Path, page: Path) -> str:
         if source.suffix == ".md":
-            text = GENERATED.sub(lambda match: self._generated[match["name"]], source.read_text())
-            return ELEMENT.sub(lambda match: self._convert(match, source, page), from_github(text))
+            text = ELEMENT.sub(lambda match: self._convert(match, source, page), from_github(source.read_text()))
+            return GENERATED.sub(lambda match: self._generated[match["name"]], text)
         name = source.relative_to(self._root)
         if source.is_dir():
             language, code = "text", "\n".join(self._list_files(source)) + "\n"

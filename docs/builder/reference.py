@@ -1,8 +1,160 @@
-"""The reference pages that are generated from the code."""
+"""The sections of the reference pages that are generated from the code."""
 
+import ast
+import json
+import re
+import sys
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import typer
+from prometheus_client import Counter, Gauge, Histogram
+from typer.core import TyperGroup
+
+from dockyard.http.problem_types import PROBLEM_TYPES, ProblemType
+from dockyard.telemetry import metrics
+from dockyard_cli.asyncapi.document import ENVELOPE, build_document, describe_service, import_service
+from dockyard_cli.cli import HELP_SECTIONS, create_app
+from dockyard_cli.options_and_output import exit_codes_help
+from dockyard_cli.system import System
+
+# Importing the shop adds its codes.
+FRAMEWORK_PROBLEMS = dict(PROBLEM_TYPES)
 
 
 def generate(root: Path, pages: Path) -> dict[str, str]:
-    """Return the Markdown of each generated section, by name."""
-    return {}
+    """Write the shop's AsyncAPI document into `pages`, and return the Markdown of each generated section by name."""
+    system = System.find(root)
+    services = [import_service(system, name) for name in system.services]
+    document = build_document(system.name, map(describe_service, services))
+    (pages / "reference").mkdir(parents=True, exist_ok=True)
+    (pages / "reference/asyncapi.json").write_text(json.dumps(document, indent=2) + "\n")
+    sections = {
+        "commands": _commands(system),
+        "metrics": _metrics(system),
+        "errors": _errors(),
+        "events": _events(document),
+    }
+    return {name: "\n\n".join(blocks) for name, blocks in sections.items()}
+
+
+def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    lines = [header, ["---"] * len(header), *rows]
+    return "\n".join("| " + " | ".join(" ".join(str(cell).split()) for cell in line) + " |" for line in lines)
+
+
+def _escape(text: str) -> str:
+    """Escape the characters of plain text that Markdown would interpret, but keep its code spans."""
+    return re.sub(r"(`[^`]*`)|[<*|\[_]", lambda match: match[1] or f"&#{ord(match[0])};", text)
+
+
+def _codes(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def _commands(system: System) -> Iterator[str]:
+    root = typer.main.get_command(create_app())
+    assert isinstance(root, TyperGroup)
+    shop = [name for names in system.load_plugin().help_sections.values() for name in names]
+    sections = {**HELP_SECTIONS, "Commands of the shop": shop}
+    if unlisted := root.commands.keys() - {name for names in sections.values() for name in names}:
+        raise ValueError(f"the command {min(unlisted)} is in no help section; add it to HELP_SECTIONS")
+    yield exit_codes_help()
+    for title, names in sections.items():
+        yield f"## {title}"
+        for name in names:
+            yield from _command(root.commands[name], f"dockyard {name}")
+
+
+def _command(command: Any, path: str) -> Iterator[str]:
+    if command.hidden:
+        return
+    context = typer.Context(command, info_name=path)
+    yield f"### {path}"
+    yield _escape(command.help or "")
+    if isinstance(command, TyperGroup):
+        for name, subcommand in command.commands.items():
+            yield from _command(subcommand, f"{path} {name}")
+        return
+    yield f"```text\n{' '.join([path, *command.collect_usage_pieces(context)])}\n```"
+    if records := [record for parameter in command.params if (record := parameter.get_help_record(context))]:
+        yield _table(["Argument or option", "Description"], ((f"`{name}`", _escape(text)) for name, text in records))
+    if command.epilog != exit_codes_help():
+        yield _escape(command.epilog)
+
+
+def _metrics(system: System) -> Iterator[str]:
+    packages = {service.package for service in system.services.values()}
+    shop = [module for name, module in sys.modules.items() if name.partition(".")[0] in packages]
+    for title, modules in (("Framework", [metrics]), ("Shop", shop)):
+        rows = sorted(row for module in modules for row in _metric_rows(module))
+        yield f"## {title}"
+        yield _table(["Metric", "Type", "Labels", "Description"], rows)
+
+
+def _metric_rows(module: ModuleType) -> Iterator[tuple[str, ...]]:
+    """Describe the metrics that a module defines. Their labels are private, so they are read from the source."""
+    for statement in ast.parse(Path(module.__file__).read_text() if module.__file__ else "").body:
+        match statement:
+            case ast.Assign(targets=[ast.Name(id=variable)], value=ast.Call(args=arguments, keywords=keywords)):
+                if isinstance(metric := getattr(module, variable), Counter | Gauge | Histogram):
+                    (family,) = metric.describe()
+                    name = family.name + ("_total" if family.type == "counter" else "")
+                    labels = [*arguments[2:3], *(keyword.value for keyword in keywords if keyword.arg == "labelnames")]
+                    names = ast.literal_eval(labels[0]) if labels else ()
+                    yield f"`{name}`", family.type, _codes(names), family.documentation
+
+
+def _errors() -> Iterator[str]:
+    shop = {code: problem for code, problem in PROBLEM_TYPES.items() if code not in FRAMEWORK_PROBLEMS}
+    for title, problems in (("Framework", FRAMEWORK_PROBLEMS), ("Shop", shop)):
+        yield f"## {title}"
+        yield _table(
+            ["Code", "Meaning", "Status and what to do"], (_error_row(*item) for item in sorted(problems.items()))
+        )
+
+
+def _error_row(code: str, problem: ProblemType) -> Sequence[str]:
+    advice = "<br>".join(f"**{advice.status}** {_escape(advice.next_step)}" for advice in problem.all_advice)
+    return f"`{code}`{{ #{code} }}", _escape(problem.meaning), advice
+
+
+def _events(document: dict[str, Any]) -> Iterator[str]:
+    schemas = document["components"]["schemas"]
+    yield '[Download the AsyncAPI 3 document](asyncapi.json){ .md-button download="asyncapi.json" }'
+    yield "## Envelope"
+    yield "Each event is an entry in a Redis stream. Its field `data` is the payload, and these are its attributes:"
+    yield _table(["Attribute", "Description"], ((f"`{name}`", text) for name, text in ENVELOPE.items()))
+    payloads = set()
+    for topic, channel in document["channels"].items():
+        publishers, subscribers = channel["parameters"]["publisher"]["enum"], channel["x-subscribers"]
+        yield f"## Topic {topic}"
+        yield f"Published by {', '.join(publishers)}. Subscribed to by {', '.join(subscribers) or 'no service'}."
+        for key, message in channel["messages"].items():
+            payloads.add(payload := message["payload"]["$ref"].rpartition("/")[2])
+            yield f"### {schemas[payload]['title']} {{ #{payload} }}"
+            handlers = ", ".join(_handlers(document, f"#/channels/{topic}/messages/{key}")) or "no service"
+            yield f"Type `{message['name']}`, handled by {handlers}."
+            yield _fields(schemas[payload], schemas)
+    yield "## Shared types"
+    for key in sorted(schemas.keys() - payloads):
+        yield f"### {schemas[key]['title']} {{ #{key} }}"
+        yield _fields(schemas[key], schemas)
+
+
+def _handlers(document: dict[str, Any], message: str) -> Iterator[str]:
+    for operation in document["operations"].values():
+        if operation["action"] == "receive" and {"$ref": message} in operation["messages"]:
+            yield operation["tags"][0]["name"]
+
+
+def _fields(schema: dict[str, Any], schemas: dict[str, Any]) -> str:
+    rows = []
+    for name, field in schema.get("properties", {}).items():
+        type_name = field.get("x-protobuf-type") or field.get("type", "object")
+        target = type_name.removeprefix("repeated ")
+        link = f"[`{type_name}`](#{target})" if target in schemas else f"`{type_name}`"
+        rows.append((f"`{name}`", link, field.get("x-protobuf-number", "")))
+    return _table(["Field", "Type", "Number"], rows)

@@ -1,30 +1,32 @@
 """Sagas, event sourcing and resilience patterns for services built on FastAPI, SQLAlchemy and PostgreSQL.
 
 A `Service` is a FastAPI application with a database. Its handlers get a `Transaction`, and the framework makes them
-idempotent. This file, `hotels/main.py`, is a complete service that books a room once, however often a client retries::
+idempotent. This file, `hotels/main.py`, is a complete service that books a room once, however often a client retries:
 
-    from fastapi import Security
-    from pydantic import BaseModel
+```python
+from fastapi import Security
+from pydantic import BaseModel
 
-    from dockyard import IdempotencyKey, RejectedError, Service, Transaction, authenticate
+from dockyard import IdempotencyKey, RejectedError, Service, Transaction, authenticate
 
-    service = Service("hotels")
+service = Service("hotels")
 
-    class Stay(BaseModel):
-        nights: int
+class Stay(BaseModel):
+    nights: int
 
-    class Booking(BaseModel):
-        id: str
+class Booking(BaseModel):
+    id: str
 
-    @service.command()
-    async def book(tx: Transaction, stay: Stay) -> Booking:
-        if stay.nights > 30:
-            raise RejectedError("a stay has at most 30 nights", code="stay-too-long")
-        return Booking(id=tx.new_id("booking"))  # Write your own tables through `tx.session`.
+@service.command()
+async def book(tx: Transaction, stay: Stay) -> Booking:
+    if stay.nights > 30:
+        raise RejectedError("a stay has at most 30 nights", code="stay-too-long")
+    return Booking(id=tx.new_id("booking"))  # Write your own tables through `tx.session`.
 
-    @service.app.post("/bookings", dependencies=[Security(authenticate)])
-    async def create_booking(stay: Stay, key: IdempotencyKey) -> Booking:
-        return await book(stay, key=key)
+@service.app.post("/bookings", dependencies=[Security(authenticate)])
+async def create_booking(stay: Stay, key: IdempotencyKey) -> Booking:
+    return await book(stay, key=key)
+```
 
 Put the line `[services.hotels]` in `dockyard.toml`. `dockyard up` then starts the service, PostgreSQL and Redis, and
 `dockyard token NAME` prints a bearer token for requests.

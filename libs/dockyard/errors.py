@@ -89,7 +89,7 @@ class InvalidRequestError(DockyardError):
 
     def __init__(self, message: str, *, fields: Mapping[str, str] = _NO_DETAILS, **kwargs: Any) -> None:
         super().__init__(message, **kwargs)
-        self.fields = fields
+        self.fields: Mapping[str, str] = dict(fields)
 
 
 class UnauthenticatedError(DockyardError):

@@ -1,7 +1,7 @@
 """Constraints on the string fields of requests, declared once and applied to REST, gRPC and plain code.
 
-Example::
-
+Example:
+    ```python
     HOTEL_ID = identifier(64)
 
     class RoomRequest(BaseModel):
@@ -10,6 +10,7 @@ Example::
     constrain_fields("travel", hotel_id=HOTEL_ID)     # gRPC, for the messages of the package `travel`
 
     HOTEL_ID.check("hotel_id", value)                 # anywhere else
+    ```
 
 A gRPC string field without a declared constraint may hold 4,096 characters, and no control characters other than tabs
 and line breaks. See ADR 39.

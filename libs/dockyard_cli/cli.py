@@ -39,7 +39,7 @@ HELP_SECTIONS: Mapping[str, Sequence[str]] = {
     "Generate code": ("new", "vendor"),
     "Run the platform": ("up", "down", "restart", "status", "install-servers"),
     "Use the services": ("token", "call"),
-    "Inspect": ("logs", "trace", "audit"),
+    "Inspect": ("logs", "trace", "audit", "asyncapi"),
     "Repair": ("tx", "dead-letters", "rebuild-projection"),
     "Prepare a deployment": ("migrate", "deploy", "secrets", "databases"),
 }

@@ -193,9 +193,14 @@ def test_walkthrough_commands_print_the_documented_output(shell: DocumentedComma
 
 
 @pytest.mark.sweep
-def test_authentication_commands_work(shell: DocumentedCommandRunner) -> None:
+def test_authentication_and_tracing_commands_work(shell: DocumentedCommandRunner) -> None:
     shell.run("dockyard up --detach")
     shell.follow("docs/authentication.md")
+
+    (example,) = (block for block in blocks("docs/observability.md") if block.output)
+    # The times differ in every run, so only the text after each bar is compared.
+    spans = [line.rpartition("█")[2] for line in example.output if "█" in line]
+    shell.check(example.commands, spans)
 
 
 def test_every_row_of_the_pattern_table_is_tested() -> None:

@@ -1,4 +1,4 @@
-"""Tests of docs/framework.md: its first example and commands run, and its other examples and names match the code."""
+"""Tests of docs/framework.md: its first example and its commands run."""
 
 import os
 import re
@@ -8,9 +8,6 @@ import sys
 from importlib.metadata import version
 from pathlib import Path
 
-import pytest
-
-import dockyard
 from dockyard.db.schema import create_revision, migrate
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory, private_port_offset
@@ -20,7 +17,7 @@ from tests.running_service import run_service
 GUIDE = (ROOT / "docs/framework.md").read_text()
 # The first line of each example is a comment with the path of its file.
 EXAMPLE = re.compile(r"^```(?:python|toml)\n(?:# )?(?P<path>[^\n]*)\n(?P<code>.*?)^```$", re.MULTILINE | re.DOTALL)
-FIRST_EXAMPLE, *EXCERPTS = EXAMPLE.findall(GUIDE + (ROOT / "README.md").read_text())
+FIRST_EXAMPLE = EXAMPLE.findall(GUIDE)[0]
 
 
 def write_first_example(directory: Path) -> Path:
@@ -64,14 +61,3 @@ def test_the_commands_run_the_first_example() -> None:
             ["bash", "-ec", script], cwd=directory / "project", env=environ, capture_output=True, text=True, check=False
         )
     assert result.returncode == 0 and '"compensated"' in result.stdout, result.stdout + result.stderr
-
-
-@pytest.mark.parametrize(("path", "code"), EXCERPTS, ids=[path for path, _ in EXCERPTS])
-def test_an_excerpt_has_only_lines_of_its_file_in_their_order(path: str, code: str) -> None:
-    remaining_lines = iter((ROOT / path).read_text().splitlines())
-    assert [line for line in code.splitlines() if line and line not in remaining_lines] == []
-
-
-def test_the_table_lists_exactly_the_everyday_names() -> None:
-    first_cells = re.findall(r"^\| (`.*?) \|", GUIDE.partition("## What is public")[2], re.MULTILINE)
-    assert set(re.findall(r"\w+", " ".join(first_cells))) == set(vars(dockyard)["__all__"])

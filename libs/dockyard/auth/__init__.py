@@ -2,26 +2,30 @@
 
 Every route and gRPC method declares an access rule. A service with an undeclared one does not start.
 
-**REST.** Use FastAPI's `Security`. A request without a valid token gets 401, and one without the scopes 403::
+**REST.** Use FastAPI's `Security`. A request without a valid token gets 401, and one without the scopes 403:
 
-    @service.app.put("/hotels/{hotel_id}", dependencies=[Security(authenticate, scopes=["staff:hotels"])])
-    async def put_hotel(hotel_id: str, body: HotelIn) -> HotelIn: ...
+```python
+@service.app.put("/hotels/{hotel_id}", dependencies=[Security(authenticate, scopes=["staff:hotels"])])
+async def put_hotel(hotel_id: str, body: HotelIn) -> HotelIn: ...
 
-    @service.app.get("/trips")
-    async def list_trips(caller: Annotated[Caller, Security(authenticate)]) -> list[TripOut]: ...
+@service.app.get("/trips")
+async def list_trips(caller: Annotated[Caller, Security(authenticate)]) -> list[TripOut]: ...
 
-    @service.app.get("/hotels", dependencies=[Security(anonymous)])
-    async def list_hotels() -> list[HotelOut]: ...
+@service.app.get("/hotels", dependencies=[Security(anonymous)])
+async def list_hotels() -> list[HotelOut]: ...
+```
 
 A dependency on any other FastAPI security scheme, such as `APIKeyHeader`, also counts as a declaration. Such a scheme
 only reads the credential: your own dependency must verify it.
 
-**gRPC.** Decorate each method, and get the caller from `current_caller`. `allow_services` can be added::
+**gRPC.** Decorate each method, and get the caller from `current_caller`. `allow_services` can be added:
 
-    class TripServicer(trips_pb2_grpc.TripServiceServicer):
-        @allow_users("staff:trips")
-        @allow_services
-        async def GetTrip(self, request, context): ...
+```python
+class TripServicer(trips_pb2_grpc.TripServiceServicer):
+    @allow_users("staff:trips")
+    @allow_services
+    async def GetTrip(self, request, context): ...
+```
 
 **Ownership** is the application's decision: compare `Caller.subject` with the resource's owner, and raise
 `NotFoundError` if they differ. The framework ties idempotency keys, page tokens and rate limits to the caller.

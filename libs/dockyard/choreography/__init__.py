@@ -1,21 +1,23 @@
 """Choreographed sagas, in which services react to each other's events and no coordinator sends commands.
 
 Each service declares its part as rules. A rule runs one of the service's actions, or that action's compensation, and
-publishes the event that triggers the next service::
+publishes the event that triggers the next service:
 
-    service.choreography(
-        [
-            ActionRule(
-                TRIPS,
-                TripRequested,
-                RESERVE_ROOM,
-                request=lambda trip: RoomRequest(hotel_id=trip.hotel_id),
-                on_success=Publish(BOOKINGS, RoomReserved, lambda tx, trip, room: RoomReserved(price=room.price)),
-                on_rejection=Publish(BOOKINGS, RoomRejected, lambda tx, trip, error: RoomRejected(code=error.code)),
-            ),
-            CompensationRule(BOOKINGS, SeatRejected, RESERVE_ROOM),
-        ]
-    )
+```python
+service.choreography(
+    [
+        ActionRule(
+            TRIPS,
+            TripRequested,
+            RESERVE_ROOM,
+            request=lambda trip: RoomRequest(hotel_id=trip.hotel_id),
+            on_success=Publish(BOOKINGS, RoomReserved, lambda tx, trip, room: RoomReserved(price=room.price)),
+            on_rejection=Publish(BOOKINGS, RoomRejected, lambda tx, trip, error: RoomRejected(code=error.code)),
+        ),
+        CompensationRule(BOOKINGS, SeatRejected, RESERVE_ROOM),
+    ]
+)
+```
 
 The event's key is the transaction id. The handlers are the ones that `Service.action` declares for orchestrated sagas,
 with the same guarantees: a duplicate has no effect, and a compensation that arrives before its action wins. The action,

@@ -1,10 +1,12 @@
 """Coordination of a service's replicas with leases, fencing tokens and consistent hashing.
 
 `Service.coordinator` uses it to divide sagas among replicas, and needs no code for that. A background task can use
-`service.context.membership`, a `ClusterMembership`, to avoid doing the same work on every replica::
+`service.context.membership`, a `ClusterMembership`, to avoid doing the same work on every replica:
 
-    if service.context.membership.is_leader("reminders"):
-        await send_reminders()
+```python
+if service.context.membership.is_leader("reminders"):
+    await send_reminders()
+```
 
 Leadership is a hint: two replicas can briefly both have it, and every replica has it in a service without a
 coordinator. The work must therefore be idempotent. The settings `lease_seconds` and `lease_store_url` configure leases.

@@ -13,12 +13,14 @@ Migrations
 
 Prepared SQL
     `tx.connection` is a `Connection`, which runs `text()` constants as prepared statements. To write a batch with one
-    statement, send each column as an array::
+    statement, send each column as an array:
 
-        BOOK = text("INSERT INTO bookings SELECT * FROM unnest(:ids, :rooms)").bindparams(
-            *text_arrays("ids"), *integer_arrays("rooms")
-        )
-        await tx.connection.execute(BOOK, {"ids": ids, "rooms": rooms})
+    ```python
+    BOOK = text("INSERT INTO bookings SELECT * FROM unnest(:ids, :rooms)").bindparams(
+        *text_arrays("ids"), *integer_arrays("rooms")
+    )
+    await tx.connection.execute(BOOK, {"ids": ids, "rooms": rooms})
+    ```
 """
 
 import lazy_loader

@@ -208,9 +208,11 @@ async def find_schema_differences(url: str, metadata: MetaData, directory: Path 
     """Compare a service's SQLAlchemy models with the tables that its migrations create. The database is not changed.
 
     Finds what Alembic's autogenerate finds: tables, columns, types, nullability, indexes, unique constraints and
-    foreign keys. Use it in a test::
+    foreign keys. Use it in a test:
 
-        assert await find_schema_differences(url, Base.metadata, MIGRATIONS) == []
+    ```python
+    assert await find_schema_differences(url, Base.metadata, MIGRATIONS) == []
+    ```
 
     Args:
         url: The URL of the service's database, or of an empty one.

@@ -24,23 +24,25 @@ class Aggregate:
     """An entity whose state is derived from its events (event sourcing).
 
     Annotate the state as attributes. A method checks the business rules and calls `record`. Only `apply` changes the
-    state, so that replaying the stored events gives the same result::
+    state, so that replaying the stored events gives the same result:
 
-        class Trip(Aggregate, events=[TripRequested, TripConfirmed]):
-            status: str = "new"
-            price: int = 0
+    ```python
+    class Trip(Aggregate, events=[TripRequested, TripConfirmed]):
+        status: str = "new"
+        price: int = 0
 
-            def confirm(self, price: int) -> None:
-                if self.status != "requested":
-                    raise ConflictError(f"the trip is {self.status}")
-                self.record(TripConfirmed(price))
+        def confirm(self, price: int) -> None:
+            if self.status != "requested":
+                raise ConflictError(f"the trip is {self.status}")
+            self.record(TripConfirmed(price))
 
-            def apply(self, event: object) -> None:
-                match event:
-                    case TripRequested():
-                        self.status = "requested"
-                    case TripConfirmed(price=price):
-                        self.status, self.price = "confirmed", price
+        def apply(self, event: object) -> None:
+            match event:
+                case TripRequested():
+                    self.status = "requested"
+                case TripConfirmed(price=price):
+                    self.status, self.price = "confirmed", price
+    ```
 
     Create one with `Trip(trip_id)`, record its first event and pass it to `tx.add`. Change one that you got from
     `await tx.load(Trip, trip_id)`. The recorded events are stored when the transaction commits.

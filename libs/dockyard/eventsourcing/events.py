@@ -32,15 +32,17 @@ def event(
     """Declare the name and schema version under which an event class is stored.
 
     An event is a dataclass, a Pydantic model or a msgspec struct. Without this decorator it is stored under its class
-    name, as version 1. Use the decorator to keep that name when you rename the class, and to change its fields::
+    name, as version 1. Use the decorator to keep that name when you rename the class, and to change its fields:
 
-        def euros_to_cents(data: dict[str, Any]) -> dict[str, Any]:
-            return {"price_cents": data["price"] * 100}
+    ```python
+    def euros_to_cents(data: dict[str, Any]) -> dict[str, Any]:
+        return {"price_cents": data["price"] * 100}
 
-        @event("TripConfirmed", version=2, upcasters={1: euros_to_cents})
-        @dataclass(frozen=True)
-        class TripConfirmed:
-            price_cents: int
+    @event("TripConfirmed", version=2, upcasters={1: euros_to_cents})
+    @dataclass(frozen=True)
+    class TripConfirmed:
+        price_cents: int
+    ```
 
     Stored events never change. An older one is converted each time it is read. A replica cannot read a version that is
     newer than its own, so it reports such an aggregate as unavailable until it is upgraded.

@@ -1,14 +1,16 @@
 """Helpers for a service's own gRPC API. Actions and sagas need none of this.
 
 Write an ordinary `grpc.aio` servicer, give each method an access rule (see `dockyard.auth`), and pass it to
-`Service.add_servicer`::
+`Service.add_servicer`:
 
-    class TripServicer(trips_pb2_grpc.TripServiceServicer):
-        @allow_users("staff:trips")
-        async def GetTrip(self, request, context):
-            return to_message(trips_pb2.Trip, await read_trip(request.trip_id))
+```python
+class TripServicer(trips_pb2_grpc.TripServiceServicer):
+    @allow_users("staff:trips")
+    async def GetTrip(self, request, context):
+        return to_message(trips_pb2.Trip, await read_trip(request.trip_id))
 
-    service.add_servicer("travel.v1.TripService", TripServicer, trips_pb2_grpc.add_TripServiceServicer_to_server)
+service.add_servicer("travel.v1.TripService", TripServicer, trips_pb2_grpc.add_TripServiceServicer_to_server)
+```
 
 The server adds health checks, reflection, tracing and metrics. It validates string fields (see `dockyard.validation`),
 and converts a `DockyardError` to a `google.rpc.Status`. A service calls another through `Service.grpc_client`; a script

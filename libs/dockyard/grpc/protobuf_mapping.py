@@ -18,9 +18,10 @@ Converter = Callable[[Any], Any]
 def to_message(message_type: type[M], source: object = None, **overrides: Any) -> M:
     """Build a protobuf message from the attributes of `source` that have the same names as its fields.
 
-    Example::
-
+    Example:
+        ```python
         to_message(trips_pb2.Trip, trip, trip_id=trip.id)
+        ```
 
     Nested objects and lists are converted recursively, and a `datetime` becomes a `Timestamp`. Enum values follow buf's
     naming convention: for a `TripStatus` field, "pending" becomes `TRIP_STATUS_PENDING`. None leaves a field unset.

@@ -1,20 +1,22 @@
 """Building blocks for REST APIs: strict bodies, idempotency keys, pagination and documented errors.
 
 `service.app` is a plain FastAPI application, and none of this is required. It already has health checks, metrics,
-tracing, request size limits, `/docs`, and problem details (RFC 9457) for every `DockyardError`. Example::
+tracing, request size limits, `/docs`, and problem details (RFC 9457) for every `DockyardError`. Example:
 
-    class TripIn(RequestBody):
-        hotel_id: Annotated[str, identifier(64)]
+```python
+class TripIn(RequestBody):
+    hotel_id: Annotated[str, identifier(64)]
 
-    @service.app.post("/trips", dependencies=[Security(authenticate)])
-    async def create_trip(body: TripIn, key: IdempotencyKey) -> TripOut: ...
+@service.app.post("/trips", dependencies=[Security(authenticate)])
+async def create_trip(body: TripIn, key: IdempotencyKey) -> TripOut: ...
 
-    @service.app.get("/hotels", dependencies=[Security(anonymous)])
-    async def list_hotels(page_token: PageToken = "", page_size: int = 0) -> HotelPage:
-        hotels = await read_hotels(after=decode_page_token(page_token, "hotels"), limit=resolve_page_size(page_size))
-        return HotelPage(hotels=hotels, next_page_token=encode_page_token(hotels[-1].id if hotels else "", "hotels"))
+@service.app.get("/hotels", dependencies=[Security(anonymous)])
+async def list_hotels(page_token: PageToken = "", page_size: int = 0) -> HotelPage:
+    hotels = await read_hotels(after=decode_page_token(page_token, "hotels"), limit=resolve_page_size(page_size))
+    return HotelPage(hotels=hotels, next_page_token=encode_page_token(hotels[-1].id if hotels else "", "hotels"))
 
-    document_error("no-rooms", "The hotel has no free room on these dates.", RejectedError)
+document_error("no-rooms", "The hotel has no free room on these dates.", RejectedError)
+```
 
 Routes on `service.app` parse JSON strictly. To get the same on a router, use `APIRouter(route_class=StrictJsonRoute)`.
 Access rules are in `dockyard.auth`, and rate limits and the HTTP client in `dockyard.resilience`.

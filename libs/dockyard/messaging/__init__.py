@@ -1,22 +1,28 @@
 """Reliable events between services: transactional outbox, idempotent consumers (inbox) and dead letters.
 
-Declare a topic in a module that both services import::
+Declare a topic in a module that both services import:
 
-    TRIPS = Topic("trips", events=[TripConfirmed], publishers=["trips"], subscribers=["hotels"])
+```python
+TRIPS = Topic("trips", events=[TripConfirmed], publishers=["trips"], subscribers=["hotels"])
+```
 
-The publisher writes the event in the same transaction as the change that it describes::
+The publisher writes the event in the same transaction as the change that it describes:
 
-    service.publishes(TRIPS)
+```python
+service.publishes(TRIPS)
 
-    async with service.transaction() as tx:
-        tx.publish(TRIPS, TripConfirmed(trip_id=trip_id), key=trip_id)
+async with service.transaction() as tx:
+    tx.publish(TRIPS, TripConfirmed(trip_id=trip_id), key=trip_id)
+```
 
-The subscriber's handler commits together with the record that the event was consumed::
+The subscriber's handler commits together with the record that the event was consumed:
 
-    @service.subscribe(TRIPS, TripConfirmed)
-    async def guarantee_booking(tx: Transaction, event: TripConfirmed) -> None:
-        booking = await tx.session.get_one(Booking, event.trip_id)
-        booking.is_guaranteed = True
+```python
+@service.subscribe(TRIPS, TripConfirmed)
+async def guarantee_booking(tx: Transaction, event: TripConfirmed) -> None:
+    booking = await tx.session.get_one(Booking, event.trip_id)
+    booking.is_guaranteed = True
+```
 
 Guarantees:
 

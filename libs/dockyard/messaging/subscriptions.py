@@ -42,6 +42,7 @@ class Subscription:
         when: Callable[[Any], bool] | None = None,
     ) -> None:
         self.topic = topic
+        self.event_types = tuple(event_types)
         self._codecs = {codec.name: codec for codec in map(topic.codec, event_types)}
         self._handler = handler
         self._when = when

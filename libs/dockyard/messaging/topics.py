@@ -17,7 +17,9 @@ class Topic:
     never run. Remove a retired service from ``subscribers``, or the outbox grows without limit.
 
     Example:
-        >>> TRIPS = Topic("trips", events=[TripConfirmed], publishers=["trips"], subscribers=["hotels"])
+        ```python
+        TRIPS = Topic("trips", events=[TripConfirmed], publishers=["trips"], subscribers=["hotels"])
+        ```
 
     Args:
         name: Lower-case letters, digits, ``.``, ``_`` and ``-``, starting with a letter.

@@ -1,22 +1,24 @@
 """Actions, through which a service takes part in sagas, try-confirm-cancel (TCC) and two-phase commit.
 
 An `Action` is the contract that a coordinator and a participant share. The participant implements it with one function
-per phase::
+per phase:
 
-    RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
+```python
+RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
 
-    @service.action(RESERVE_ROOM)
-    async def reserve(tx: Transaction, request: RoomRequest) -> Reservation:
-        hotel = await tx.session.get_one(Hotel, request.hotel_id, with_for_update=True)
-        if hotel.free_rooms < request.rooms:
-            raise RejectedError("the hotel is full", code="no-rooms")
-        hotel.free_rooms -= request.rooms
-        return Reservation(hotel_id=hotel.id, rooms=request.rooms)
+@service.action(RESERVE_ROOM)
+async def reserve(tx: Transaction, request: RoomRequest) -> Reservation:
+    hotel = await tx.session.get_one(Hotel, request.hotel_id, with_for_update=True)
+    if hotel.free_rooms < request.rooms:
+        raise RejectedError("the hotel is full", code="no-rooms")
+    hotel.free_rooms -= request.rooms
+    return Reservation(hotel_id=hotel.id, rooms=request.rooms)
 
-    @reserve.compensate
-    async def release(tx: Transaction, reservation: Reservation) -> None:
-        hotel = await tx.session.get_one(Hotel, reservation.hotel_id, with_for_update=True)
-        hotel.free_rooms += reservation.rooms
+@reserve.compensate
+async def release(tx: Transaction, reservation: Reservation) -> None:
+    hotel = await tx.session.get_one(Hotel, reservation.hotel_id, with_for_update=True)
+    hotel.free_rooms += reservation.rooms
+```
 
 That is enough for sagas and for two-phase commit. For TCC, add `@reserve.try_`, `@reserve.confirm` and
 `@reserve.cancel`. Put everything that the later phases need into the result, since they do not get the request.

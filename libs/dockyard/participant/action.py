@@ -16,9 +16,11 @@ class Action(Generic[RequestT, ResultT]):
     """The contract of an operation that a service performs as one step of a distributed transaction.
 
     Declare it in a module that both sides import. The participant implements it with `Service.action`, and a
-    coordinator calls it with `Saga.step`. The same contract serves sagas, TCC and two-phase commit::
+    coordinator calls it with `Saga.step`. The same contract serves sagas, TCC and two-phase commit:
 
-        RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
+    ```python
+    RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
+    ```
 
     Args:
         participant: The name of the service that performs the action. A coordinator finds its address under this name

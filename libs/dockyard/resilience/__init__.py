@@ -1,13 +1,15 @@
 """Protection from overload and from failing dependencies.
 
 Incoming requests
-    Three FastAPI dependencies work on `service.app`. A rejected request gets 429 and `Retry-After`::
+    Three FastAPI dependencies work on `service.app`. A rejected request gets 429 and `Retry-After`:
 
-        @service.app.post("/trips", dependencies=[Depends(rate_limit("100/10s")), Depends(admit)])
-        async def create_trip(caller: Annotated[Caller, Security(authenticate)]): ...
+    ```python
+    @service.app.post("/trips", dependencies=[Depends(rate_limit("100/10s")), Depends(admit)])
+    async def create_trip(caller: Annotated[Caller, Security(authenticate)]): ...
 
-        @service.app.get("/trips", dependencies=[Depends(priority(Priority.SHEDDABLE))])
-        async def list_trips(caller: Annotated[Caller, Security(authenticate)]): ...
+    @service.app.get("/trips", dependencies=[Depends(priority(Priority.SHEDDABLE))])
+    async def list_trips(caller: Annotated[Caller, Security(authenticate)]): ...
+    ```
 
     `rate_limit` limits each client, `admit` applies an adaptive concurrency limit, and `priority` marks the routes to
     shed first (`Priority` is in `dockyard.runtime`). A gRPC servicer calls `service.check_rate_limit` and
@@ -16,10 +18,12 @@ Incoming requests
 
 Outgoing calls
     `Service.http_client` declares a `ResilientHttpClient`, and `Service.grpc_client` a `GrpcServiceClient`. Each
-    applies a `CallPolicy`: a deadline, retries within a retry budget, a circuit breaker and a bulkhead::
+    applies a `CallPolicy`: a deadline, retries within a retry budget, a circuit breaker and a bulkhead:
 
-        visas = service.http_client("visas")
-        response = await visas().post("/applications", json=application, headers={"Idempotency-Key": trip_id})
+    ```python
+    visas = service.http_client("visas")
+    response = await visas().post("/applications", json=application, headers={"Idempotency-Key": trip_id})
+    ```
 """
 
 import lazy_loader

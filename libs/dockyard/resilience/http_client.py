@@ -1,9 +1,11 @@
 """An httpx client with a deadline, retries, a circuit breaker and a bulkhead. See ADR 35.
 
 Example:
+    ```python
     async with ResilientHttpClient("https://visas.example.com", CallPolicy("visas")) as visas:
         response = await visas.post("/applications", json=application, headers={"Idempotency-Key": trip_id})
         response.raise_for_status()
+    ```
 """
 
 import ssl

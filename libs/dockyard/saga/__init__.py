@@ -1,29 +1,31 @@
 """Transactions across services: sagas, try-confirm-cancel (TCC) and two-phase commit.
 
-A complete service with a saga of local steps. It needs only PostgreSQL::
+A complete service with a saga of local steps. It needs only PostgreSQL:
 
-    service = Service("trips")
-    booking = Saga("book-trip", input=TripRequest)
+```python
+service = Service("trips")
+booking = Saga("book-trip", input=TripRequest)
 
-    @booking.local()
-    async def reserve(tx: Transaction, run: SagaRun[TripRequest]) -> Reservation: ...
+@booking.local()
+async def reserve(tx: Transaction, run: SagaRun[TripRequest]) -> Reservation: ...
 
-    @reserve.compensate
-    async def release(tx: Transaction, run: SagaRun[TripRequest], reservation: Reservation) -> None: ...
+@reserve.compensate
+async def release(tx: Transaction, run: SagaRun[TripRequest], reservation: Reservation) -> None: ...
 
-    @booking.pivot
-    async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
-        if run[reserve].price > run.input.budget:
-            raise RejectedError("the trip is too expensive", code="over-budget")
+@booking.pivot
+async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+    if run[reserve].price > run.input.budget:
+        raise RejectedError("the trip is too expensive", code="over-budget")
 
-    sagas = service.coordinator(booking)
+sagas = service.coordinator(booking)
 
-    @service.app.post("/trips", dependencies=[Security(authenticate)])
-    async def book_trip(request: TripRequest) -> str:
-        async with service.transaction() as tx:
-            trip_id = tx.new_id("trip")
-            sagas.start(tx, booking, trip_id, request)
-        return (await sagas.wait(trip_id, timeout_seconds=5)).state
+@service.app.post("/trips", dependencies=[Security(authenticate)])
+async def book_trip(request: TripRequest) -> str:
+    async with service.transaction() as tx:
+        trip_id = tx.new_id("trip")
+        sagas.start(tx, booking, trip_id, request)
+    return (await sagas.wait(trip_id, timeout_seconds=5)).state
+```
 
 There are three kinds of step:
 

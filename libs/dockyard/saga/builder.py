@@ -40,14 +40,16 @@ TWO_PHASE_CONCURRENCY_MAX = 12
 class Saga(Generic[InputT]):
     """A transaction across services: steps that either all complete, or are compensated in reverse order.
 
-    Declare the steps in execution order, then pass the saga to `Service.coordinator`::
+    Declare the steps in execution order, then pass the saga to `Service.coordinator`:
 
-        booking = Saga("book-trip", input=TripRequest)
-        room = booking.step(RESERVE_ROOM, lambda run: RoomRequest(hotel_id=run.input.hotel_id))
+    ```python
+    booking = Saga("book-trip", input=TripRequest)
+    room = booking.step(RESERVE_ROOM, lambda run: RoomRequest(hotel_id=run.input.hotel_id))
 
-        @booking.pivot
-        async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
-            tx.session.add(Trip(id=run.id, price=run[room].price))
+    @booking.pivot
+    async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+        tx.session.add(Trip(id=run.id, price=run[room].price))
+    ```
 
     The pivot is the point of no return. If it or an earlier step raises `RejectedError`, or an earlier step runs out of
     attempts, the saga compensates. Later steps must succeed: if one does not, the saga is parked for an operator.

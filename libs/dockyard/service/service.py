@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import cached_property
 from pathlib import Path
@@ -361,6 +361,19 @@ class Service(Generic[S]):
             admin=True,
         )
         return Coordinator(compiled, running)
+
+    @property
+    def published_topics(self) -> Sequence[Topic]:
+        """The topics that the service has declared with `publishes` or in its choreography rules."""
+        return tuple(self._messaging.published)
+
+    @property
+    def subscribed_events(self) -> Mapping[Topic, Sequence[type]]:
+        """The event types for which the service has a handler or a choreography rule, by topic."""
+        return {
+            topic: [event for event in topic.events if any(event in item.event_types for item in subscriptions)]
+            for topic, subscriptions in self._messaging.subscriptions.items()
+        }
 
     def publishes(self, *topics: Topic) -> None:
         """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.

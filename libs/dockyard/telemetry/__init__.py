@@ -5,12 +5,14 @@
   admin port. `names` lists the framework's metrics and span attributes.
 - Logs: use `logging.getLogger(__name__)`. Each record becomes a JSON line with the trace id and the fields in `extra`.
 
-This package adds what OpenTelemetry lacks: a trace that continues through a database row::
+This package adds what OpenTelemetry lacks: a trace that continues through a database row:
 
-    job.traceparent = current_traceparent()
-    ...
-    with use_context(restore_context(job.traceparent)), child_span("send reminder"):
-        await send_reminder(job)
+```python
+job.traceparent = current_traceparent()
+...
+with use_context(restore_context(job.traceparent)), child_span("send reminder"):
+    await send_reminder(job)
+```
 """
 
 import lazy_loader

@@ -3,12 +3,14 @@
 Install `dockyard[testing]`. The API is blocking, so tests are plain functions. `examples/travel/tests` uses all of it.
 
 **The running system.** The fixture `system` is a `RunningSystem` with the services of the nearest `dockyard.toml`. It
-starts once, on empty databases, and all tests share it, so let each test create its own data::
+starts once, on empty databases, and all tests share it, so let each test create its own data:
 
-    def test_booking(system: RunningSystem) -> None:
-        system.http("trips").post("/trips", json=request).raise_for_status()
-        system.kill("hotels")
-        system.audit()
+```python
+def test_booking(system: RunningSystem) -> None:
+    system.http("trips").post("/trips", json=request).raise_for_status()
+    system.kill("hotels")
+    system.audit()
+```
 
 Requests carry the token of a user without scopes. Pass `user="ada"` or `scopes=["staff"]` to `http` to change that, or
 `user=None` to send no token. The report of a failed test includes what the services logged during it.
@@ -17,12 +19,14 @@ Requests carry the token of a user without scopes. Pass `user="ada"` or `scopes=
 arrive first, and crashes before and after each commit.
 
 **The crash sweep.** `crash_points` lists the places where a crash could harm a saga, and `RunningSystem.crash_at` kills
-a service at one of them, lets the system recover, and runs the audit::
+a service at one of them, lets the system recover, and runs the audit:
 
-    @pytest.mark.parametrize(("service", "point"), crash_points(booking, coordinator="trips"))
-    def test_crash(system: RunningSystem, service: str, point: str) -> None:
-        with system.crash_at(service, point):
-            system.http("trips").post("/trips", json=request).raise_for_status()
+```python
+@pytest.mark.parametrize(("service", "point"), crash_points(booking, coordinator="trips"))
+def test_crash(system: RunningSystem, service: str, point: str) -> None:
+    with system.crash_at(service, point):
+        system.http("trips").post("/trips", json=request).raise_for_status()
+```
 
 The audit is only as strict as the system's invariants. See `dockyard.audit`. To test one service without a separate
 process, use `Service.running`.

@@ -42,18 +42,20 @@ class ParticipantContract(ABC, Generic[RequestT]):
     """Tests that an action takes effect once and is fully reversed, despite duplicates, reordering and crashes.
 
     Subclass it under a name that starts with `Test`. The tests send commands to the participant's internal gRPC port,
-    as a coordinator does. They have their own credential, so no service needs to call the participant yet::
+    as a coordinator does. They have their own credential, so no service needs to call the participant yet:
 
-        class TestReserveRooms(ParticipantContract[RoomRequest]):
-            action = RESERVE_ROOMS
+    ```python
+    class TestReserveRooms(ParticipantContract[RoomRequest]):
+        action = RESERVE_ROOMS
 
-            def make_request(self, system: RunningSystem) -> RoomRequest:
-                hotel_id, staff = system.new_id("hotel"), system.http("hotels", scopes=["staff:hotels"])
-                staff.put(f"/hotels/{hotel_id}", json={"rooms": 10}).raise_for_status()
-                return RoomRequest(hotel_id=hotel_id, rooms=2)
+        def make_request(self, system: RunningSystem) -> RoomRequest:
+            hotel_id, staff = system.new_id("hotel"), system.http("hotels", scopes=["staff:hotels"])
+            staff.put(f"/hotels/{hotel_id}", json={"rooms": 10}).raise_for_status()
+            return RoomRequest(hotel_id=hotel_id, rooms=2)
 
-            def observe(self, system: RunningSystem, request: RoomRequest) -> object:
-                return system.query("hotels", select(Hotel.booked).where(Hotel.id == request.hotel_id))
+        def observe(self, system: RunningSystem, request: RoomRequest) -> object:
+            return system.query("hotels", select(Hotel.booked).where(Hotel.id == request.hotel_id))
+    ```
 
     Attributes:
         action: The action to test. It must have a compensation.

@@ -1,11 +1,13 @@
 """Python API to start, inspect and stop the platform on this machine, and to kill or restart its processes.
 
 Example:
+    ```python
     platform = LocalPlatform.open(home)
     platform.up()
     pid = platform.kill("hotels")  # SIGKILL. The supervisor restarts the service.
     platform.wait_ready("hotels", not_pid=pid)
     platform.down()
+    ```
 """
 
 import signal

@@ -39,21 +39,23 @@ TCC_KINDS = (CallKind.TRY, CallKind.CONFIRM, CallKind.CANCEL)
 class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     """An action that calls an outside system, which was declared with `Service.external_action`.
 
-    The framework commits the request, calls the function outside any transaction, and commits the result::
+    The framework commits the request, calls the function outside any transaction, and commits the result:
 
-        consulate = service.http_client("consulate")
+    ```python
+    consulate = service.http_client("consulate")
 
-        @service.external_action(APPLY_FOR_VISA)
-        async def apply(call: ExternalCall, request: VisaRequest) -> Visa:
-            headers = {"Idempotency-Key": call.idempotency_key}
-            response = await consulate().post("/visas", json=request.model_dump(), headers=headers)
-            if response.status_code == 403:
-                raise RejectedError("the visa was refused", code="visa-refused")
-            return Visa.model_validate(response.raise_for_status().json())
+    @service.external_action(APPLY_FOR_VISA)
+    async def apply(call: ExternalCall, request: VisaRequest) -> Visa:
+        headers = {"Idempotency-Key": call.idempotency_key}
+        response = await consulate().post("/visas", json=request.model_dump(), headers=headers)
+        if response.status_code == 403:
+            raise RejectedError("the visa was refused", code="visa-refused")
+        return Visa.model_validate(response.raise_for_status().json())
 
-        @apply.compensate
-        async def withdraw(call: ExternalCall, visa: Visa) -> None:
-            (await consulate().put(f"/visas/{visa.number}/withdrawal")).raise_for_status()
+    @apply.compensate
+    async def withdraw(call: ExternalCall, visa: Visa) -> None:
+        (await consulate().put(f"/visas/{visa.number}/withdrawal")).raise_for_status()
+    ```
 
     A function is called **at least once**, so the outside system must recognise a repeated call and repeat its answer.
     Raise `RejectedError` only if no attempt can have had an effect; see `ExternalCall.is_retry`. After any other

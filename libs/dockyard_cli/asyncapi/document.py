@@ -1,0 +1,141 @@
+"""The generation of an AsyncAPI 3 document from the topics that a system's services declare."""
+
+import multiprocessing
+import os
+import sys
+from collections.abc import Iterable
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import redirect_stdout
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from google.protobuf.message import Message
+
+from dockyard import Service, Topic
+from dockyard.messaging.redis_streams import STREAM_PREFIX
+from dockyard.messaging.stream_partitioning import PARTITIONS
+from dockyard_cli.asyncapi.schemas import Schema, describe_payload, to_key
+from dockyard_cli.system import System, SystemFileError
+
+ENVELOPE = {
+    "specversion": "The version of CloudEvents: 1.0.",
+    "id": "The unique id of the event.",
+    "type": "The name of the message.",
+    "source": "The publisher, as /services/NAME.",
+    "subject": "The key. A publisher's events with the same key arrive in order.",
+    "time": "When the event occurred.",
+    "traceparent": "The W3C trace context of the transaction that published the event.",
+}
+ENVELOPE_TRAIT = {
+    "headers": {
+        "type": "object",
+        "description": "The CloudEvents attributes. They are fields of the stream entry, like the payload, `data`.",
+        "properties": {name: {"type": "string", "description": text} for name, text in ENVELOPE.items()},
+    }
+}
+
+
+@dataclass
+class ServiceEvents:
+    """One service's part of the document, with each kind of object by its key."""
+
+    channels: dict[str, Any] = field(default_factory=dict)
+    operations: dict[str, Any] = field(default_factory=dict)
+    schemas: dict[str, Schema] = field(default_factory=dict)
+
+
+def describe_system(system: System) -> dict[str, Any]:
+    """Return the AsyncAPI document of a system.
+
+    Each service is imported in a process of its own, as when it runs: two services may register the same metric.
+
+    Raises:
+        SystemFileError: If a package declares no service, or two services disagree about a topic.
+    """
+    workers = min(len(system.services), os.cpu_count() or 1)
+    with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn"), max_tasks_per_child=1) as processes:
+        return build_document(system.name, processes.map(partial(_import_and_describe, system), system.services))
+
+
+def import_service(system: System, name: str) -> Service[Any]:
+    """Import one of a system's services. Raises `SystemFileError` if its package declares none."""
+    module = f"{system.services[name].package}.main"
+    service = getattr(system.import_module(module), "service", None)
+    if not isinstance(service, Service):
+        raise SystemFileError(f"the module {module} must assign a `dockyard.Service` to `service`")
+    return service
+
+
+def _import_and_describe(system: System, name: str) -> ServiceEvents:
+    with redirect_stdout(sys.stderr):
+        return describe_service(import_service(system, name))
+
+
+def describe_service(service: Service[Any]) -> ServiceEvents:
+    """Describe the topics that a service uses, and what it sends to and receives from each."""
+    part = ServiceEvents()
+    uses = [("send", topic, topic.events) for topic in service.published_topics]
+    uses += [("receive", topic, event_types) for topic, event_types in service.subscribed_events.items()]
+    for action, topic, event_types in uses:
+        part.channels[topic.name] = _describe_channel(topic, part.schemas)
+        channel = f"#/channels/{topic.name}"
+        part.operations[f"{service.name}.{action}.{topic.name}"] = {
+            "action": action,
+            "summary": f"{service.name} {'publishes to' if action == 'send' else 'consumes'} {topic.name}",
+            "tags": [{"name": service.name}],
+            "channel": {"$ref": channel},
+            "messages": [{"$ref": f"{channel}/messages/{to_key(topic.codec(event).name)}"} for event in event_types],
+        }
+    return part
+
+
+def _describe_channel(topic: Topic, schemas: dict[str, Schema]) -> dict[str, Any]:
+    messages = {}
+    for event_type in topic.events:
+        name = topic.codec(event_type).name
+        messages[to_key(name)] = {
+            "name": name,
+            "contentType": "application/protobuf" if issubclass(event_type, Message) else "application/json",
+            "traits": [{"$ref": "#/components/messageTraits/envelope"}],
+            "payload": describe_payload(event_type, to_key(f"{topic.name}.{name}"), schemas),
+        }
+    return {
+        "address": STREAM_PREFIX.format("{namespace}") + topic.name + ":{publisher}:{partition}",
+        "parameters": {
+            "namespace": {"description": "The setting REDIS_NAMESPACE."},
+            "publisher": {"description": "The service that publishes to the stream.", "enum": list(topic.publishers)},
+            "partition": {"description": "A hash of the key.", "enum": [str(number) for number in range(PARTITIONS)]},
+        },
+        "messages": messages,
+        "x-subscribers": list(topic.subscribers),
+    }
+
+
+def build_document(name: str, parts: Iterable[ServiceEvents]) -> dict[str, Any]:
+    """Merge the services' parts. Raises `SystemFileError` if two of them describe a topic or payload differently."""
+    merged = ServiceEvents()
+    for part in parts:
+        _merge(merged.channels, part.channels, "topic")
+        _merge(merged.schemas, part.schemas, "payload")
+        merged.operations |= part.operations
+    return {
+        "asyncapi": "3.0.0",
+        "info": {
+            "title": f"Events of {name}",
+            "version": "1",
+            "description": (
+                "Each channel is a topic in Redis Streams, and each operation is tagged with its service. The schema "
+                "of a binary protobuf payload describes its JSON form, and gives each field's number and type."
+            ),
+        },
+        "channels": dict(sorted(merged.channels.items())),
+        "operations": dict(sorted(merged.operations.items())),
+        "components": {"messageTraits": {"envelope": ENVELOPE_TRAIT}, "schemas": dict(sorted(merged.schemas.items()))},
+    }
+
+
+def _merge(merged: dict[str, Any], part: dict[str, Any], kind: str) -> None:
+    for key, value in part.items():
+        if merged.setdefault(key, value) != value:
+            raise SystemFileError(f"two services declare the {kind} {key} differently; declare it once and import it")

@@ -1,0 +1,64 @@
+"""Tests of the site builder's own steps. They do not need the documentation tools, which `make docs` installs."""
+
+from pathlib import Path
+
+from docs.builder import checks
+from docs.builder.dialect import from_github
+from docs.builder.pages import PageWriter
+from tests.architecture.source_files import ROOT
+from tests.architecture.test_public_api import PUBLIC_MODULES
+
+
+def write_files(root: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+def test_links_out_of_docs_lead_to_pages_of_their_files(tmp_path: Path) -> None:
+    page = "[a](../../libs/a.py) [b](../../k8s#run) [c](../index.md) `[d](code)` [e](../../gone.py)\n"
+    files = {
+        "docs/how-to/x.md": page,
+        "docs/index.md": "",
+        "libs/a.py": "A = 1\n",
+        "k8s/README.md": "[x](../docs/index.md)",
+    }
+    write_files(tmp_path, files)
+    writer = PageWriter(tmp_path, tmp_path / "out", {})
+
+    writer.write_all()
+
+    assert (tmp_path / "out/how-to/x.md").read_text() == (
+        "[a](../repository/libs/a.py/index.md) [b](../repository/k8s/README.md#run) [c](../index.md) `[d](code)` "
+        "[e](../../gone.py)\n"
+    )
+    assert "A = 1" in (tmp_path / "out/repository/libs/a.py/index.md").read_text()
+    assert (tmp_path / "out/repository/k8s/README.md").read_text() == "[x](../../index.md)"
+    assert writer.problems == ["docs/how-to/x.md: the link to ../../gone.py is broken"]
+
+
+def test_nested_lists_get_blank_lines_and_four_spaces() -> None:
+    assert from_github("Steps:\n1. Set:\n   - a\n2. Run.") == "Steps:\n\n1. Set:\n\n    - a\n\n2. Run."
+
+
+def test_the_navigation_must_list_exactly_the_pages(tmp_path: Path) -> None:
+    write_files(tmp_path, {"decisions.md": "[1](adr/1.md)", "adr/1.md": "", "adr/2.md": "", "new.md": ""})
+
+    problems = checks.navigation(tmp_path, [{"Section": ["decisions.md", {"Old": "old.md"}]}])
+
+    assert [problem.partition(":")[0] for problem in problems] == ["docs/adr/2.md", "docs/new.md", "docs/old.md"]
+
+
+def test_built_pages_must_have_their_targets_and_load_nothing_from_other_hosts(tmp_path: Path) -> None:
+    html = '<a href="a/#x"><a href="https://example.com"><a href="a/#y"><a href="b/"><script src="//cdn.example/s.js">'
+    write_files(tmp_path, {"index.html": html, "a/index.html": '<h1 id="x">'})
+
+    assert list(checks.links(tmp_path)) == [
+        "index.html: loads //cdn.example/s.js from another host",
+        "index.html: the anchor of a/#y does not exist",
+        "index.html: the link to b/ is broken",
+    ]
+
+
+def test_every_public_module_has_a_reference_page() -> None:
+    assert {path.stem for path in (ROOT / "docs/reference/api").glob("*.md")} == set(PUBLIC_MODULES)

@@ -1,0 +1,146 @@
+"""Tests that every code block in the documents is included from a file, compared with one, or checked by a test."""
+
+import ast
+import re
+import shlex
+import subprocess
+import textwrap
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cache
+from typing import Any
+
+import pytest
+import typer
+from markdown_it import MarkdownIt
+from typer.core import TyperGroup
+
+from dockyard_cli.cli import create_app
+from tests.architecture.source_files import ROOT, modules
+
+PAGES = ["README.md", *sorted(str(path.relative_to(ROOT)) for path in (ROOT / "docs").rglob("*.md"))]
+# The blocks that a test runs or compares, by page and language. The test's file must name the page.
+TESTED_BLOCKS = {
+    ("README.md", "text"): "tests/e2e/test_readme.py",
+    ("docs/authentication.md", "text"): "tests/e2e/test_readme.py",
+    ("docs/deployment.md", "json"): "tests/docs/test_examples.py",
+    ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
+    ("docs/postgresql.md", "sql"): "tests/docs/test_examples.py",
+    ("docs/walkthrough.md", "text"): "tests/e2e/test_readme.py",
+}
+# tests/integration/test_framework_guide.py runs this example, which has no file.
+RUN_EXAMPLE = ("docs/framework.md", "trips/main.py")
+INCLUDE = re.compile(r'--8<-- "(?P<path>[^":]+)(:[a-z][\w-]*)?"')
+EXCERPT = re.compile(r"# (?P<path>[\w./-]+\.\w+)\n(?P<code>.*)", re.DOTALL)
+# The command may follow variables or `$(`, or be the container of that name.
+DOCKYARD_COMMAND = re.compile(
+    r"(?:^(?:\w+=\S+ )*|\$\(|&& |--rm (?:-T )?|\.venv/bin/)dockyard "
+    r"""((?:'[^']*'|"[^"]*"|[^|)>&;#\n'"])*)""",
+    re.MULTILINE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class CodeBlock:
+    page: str
+    language: str
+    code: str
+
+
+def code_blocks(page: str, text: str) -> Iterator[CodeBlock]:
+    for token in MarkdownIt().parse(text):
+        if token.type in ("fence", "code_block"):
+            yield CodeBlock(page, token.info.partition(" ")[0], token.content)
+
+
+def find_problems(block: CodeBlock) -> list[str]:
+    includes = [INCLUDE.fullmatch(line) for line in block.code.splitlines() if line]
+    excerpt = EXCERPT.fullmatch(block.code)
+    if all(includes):
+        return [
+            f"{match['path']} does not exist" for match in includes if match and not (ROOT / match["path"]).exists()
+        ]
+    if block.language == "sh":
+        return list(shell_problems(block.code))
+    if excerpt and (ROOT / excerpt["path"]).is_file():
+        return [] if is_excerpt(excerpt["code"], excerpt["path"]) else [f"this is not an excerpt of {excerpt['path']}"]
+    # `make docs` draws the diagrams.
+    is_run = excerpt is not None and (block.page, excerpt["path"]) == RUN_EXAMPLE
+    if is_run or block.language == "mermaid" or (block.page, block.language) in TESTED_BLOCKS:
+        return []
+    return ["nothing checks this block: include it, make it an excerpt, or test it and add it to TESTED_BLOCKS"]
+
+
+def is_excerpt(code: str, path: str) -> bool:
+    """Return whether a file has all lines of the code, in their order, at one depth of indentation."""
+    for depth in range(4):
+        remaining_lines = iter((ROOT / path).read_text().splitlines())
+        if all(line in remaining_lines for line in textwrap.indent(code, "    " * depth).splitlines() if line):
+            return True
+    return False
+
+
+def shell_problems(script: str) -> Iterator[str]:
+    """Check a script's syntax, and parse its `dockyard` commands without running them."""
+    if error := subprocess.run(["bash", "-n"], input=script, capture_output=True, text=True, check=False).stderr:
+        yield error
+    for arguments in DOCKYARD_COMMAND.findall(script.replace("\\\n", " ")):
+        command, words = command_line(), shlex.split(arguments)
+        while isinstance(command, TyperGroup) and words and not words[0].startswith("-"):
+            command = command.commands.get(words.pop(0))
+        if command is None:
+            yield f"there is no command `dockyard {arguments}`"
+            continue
+        try:
+            command.make_parser(typer.Context(command)).parse_args(words)
+        except typer.TyperException as usage_error:
+            yield f"`dockyard {arguments}`: {usage_error.format_message()}"
+
+
+@cache
+def command_line() -> Any:
+    return typer.main.get_command(create_app())
+
+
+def test_every_code_block_is_included_or_checked() -> None:
+    blocks = [block for page in PAGES for block in code_blocks(page, (ROOT / page).read_text())]
+    assert {(block.page, block.language) for block in blocks} >= TESTED_BLOCKS.keys()
+    assert [f"{block.page}: {problem}\n{block.code}" for block in blocks for problem in find_problems(block)] == []
+
+
+def test_the_tests_of_blocks_name_their_pages() -> None:
+    unnamed = [
+        page for (page, _), test in TESTED_BLOCKS.items() if page.rpartition("/")[2] not in (ROOT / test).read_text()
+    ]
+    assert unnamed == []
+
+
+def test_the_examples_in_docstrings_are_python() -> None:
+    definitions = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+    examples = [
+        (path, code)
+        for path, tree in modules("libs")
+        for node in ast.walk(tree)
+        if isinstance(node, definitions)
+        for code in re.findall(r"```python\n(.*?)```", ast.get_docstring(node) or "", re.DOTALL)
+    ]
+    assert examples
+    for path, code in examples:
+        ast.parse(textwrap.dedent(code), f"a docstring in {path}")
+
+
+@pytest.mark.parametrize(
+    ("language", "code"),
+    [
+        ("python", "print(1)\n"),
+        ("python", '--8<-- "no/such/file.py"\n'),
+        ("python", '--8<-- "Makefile:1:5"\n'),
+        ("python", "# examples/travel/contracts.py\nclass Unknown(BaseModel):\n"),
+        ("python", "# examples/travel/contracts.py\nclass SeatRequest(BaseModel):\nclass RoomRequest(BaseModel):\n"),
+        ("sh", "dockyard tx explain ID\n"),
+        ("sh", "TOKEN=$(dockyard token ada --forever)\n"),
+        ("sh", "if true; then\n"),
+    ],
+)
+def test_a_wrong_block_is_reported(language: str, code: str) -> None:
+    assert find_problems(CodeBlock("docs/new.md", language, code))
