@@ -23,7 +23,7 @@ def main() -> None:
     exit_on([*writer.problems, *checks.navigation(ROOT / "docs", config["nav"])])
     if subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict"], cwd=ROOT) != 0:
         sys.exit(1)
-    exit_on(list(checks.links(site)))
+    exit_on([*checks.links(site), *checks.api(site, reference.exported_names(ROOT))])
     print(f"Built {site.relative_to(ROOT)}. To read it, run: make docs-serve")
 
 

@@ -45,6 +45,13 @@ class HtmlPage(HTMLParser):
                 (self.links if tag == "a" else self.resources).add(value)
 
 
+def api(site: Path, exported_names: dict[str, list[str]]) -> Iterator[str]:
+    """Check that every exported name is on its module's page. mkdocstrings silently omits what it cannot resolve."""
+    for module, names in exported_names.items():
+        anchors = HtmlPage((site / "reference/api" / module / "index.html").read_text()).anchors
+        yield from (f"the API reference lacks {module}.{name}" for name in names if f"{module}.{name}" not in anchors)
+
+
 def links(site: Path) -> Iterator[str]:
     """Check the built pages: every link and anchor exists, and nothing is loaded from another host.
 

@@ -17,7 +17,7 @@ ELEMENT = re.compile(
     r"|\]\((?![a-z]+:)(?P<path>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)",
     re.MULTILINE | re.DOTALL,
 )
-GENERATED = re.compile(r"^<!-- make docs: (?P<name>[a-z]+) -->$", re.MULTILINE)
+GENERATED = re.compile(r"^<!-- make docs: (?P<name>[\w.]+) -->$", re.MULTILINE)
 ASSET_SUFFIXES = (".css", ".png", ".svg")
 LANGUAGES = {".pyi": "python", ".proto": "protobuf", ".yml": "yaml", ".txt": "text", ".in": "text", "": "text"}
 SOURCE_PAGE_HEADER = "---\nsearch:\n  exclude: true\nhide: [navigation, toc]\n---\n\n"

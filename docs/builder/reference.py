@@ -5,6 +5,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
+from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -13,7 +14,7 @@ import typer
 from prometheus_client import Counter, Gauge, Histogram
 from typer.core import TyperGroup
 
-from dockyard.http.problem_types import PROBLEM_TYPES, ProblemType
+from dockyard.http.problem_types import PROBLEM_TYPES
 from dockyard.telemetry import metrics
 from dockyard_cli.asyncapi.document import ENVELOPE, build_document, describe_service, import_service
 from dockyard_cli.cli import HELP_SECTIONS, create_app
@@ -36,8 +37,24 @@ def generate(root: Path, pages: Path) -> dict[str, str]:
         "metrics": _metrics(system),
         "errors": _errors(),
         "events": _events(document),
+        **{module: _api(module, names) for module, names in exported_names(root).items()},
     }
     return {name: "\n\n".join(blocks) for name, blocks in sections.items()}
+
+
+def exported_names(root: Path) -> dict[str, list[str]]:
+    """Return the names that each module with a reference page exports."""
+    modules = sorted(page.stem for page in (root / "docs/reference/api").glob("*.md"))
+    return {module: sorted(import_module(module).__all__, key=str.lower) for module in modules}
+
+
+def _api(module: str, names: Sequence[str]) -> Iterator[str]:
+    """Yield the instruction for mkdocstrings. It needs the names, because it cannot evaluate a lazy `__all__`."""
+    yield f"::: {module}\n    options:\n      members: {json.dumps(names)}"
+
+
+def _definition(term: str, text: str) -> str:
+    return f"{term}\n:   {' '.join(text.split())}"
 
 
 def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
@@ -79,8 +96,8 @@ def _command(command: Any, path: str) -> Iterator[str]:
             yield from _command(subcommand, f"{path} {name}")
         return
     yield f"```text\n{' '.join([path, *command.collect_usage_pieces(context)])}\n```"
-    if records := [record for parameter in command.params if (record := parameter.get_help_record(context))]:
-        yield _table(["Argument or option", "Description"], ((f"`{name}`", _escape(text)) for name, text in records))
+    for name, text in filter(None, (parameter.get_help_record(context) for parameter in command.params)):
+        yield _definition(f"`{name}`", _escape(text))
     if command.epilog != exit_codes_help():
         yield _escape(command.epilog)
 
@@ -111,14 +128,9 @@ def _errors() -> Iterator[str]:
     shop = {code: problem for code, problem in PROBLEM_TYPES.items() if code not in FRAMEWORK_PROBLEMS}
     for title, problems in (("Framework", FRAMEWORK_PROBLEMS), ("Shop", shop)):
         yield f"## {title}"
-        yield _table(
-            ["Code", "Meaning", "Status and what to do"], (_error_row(*item) for item in sorted(problems.items()))
-        )
-
-
-def _error_row(code: str, problem: ProblemType) -> Sequence[str]:
-    advice = "<br>".join(f"**{advice.status}** {_escape(advice.next_step)}" for advice in problem.all_advice)
-    return f"`{code}`{{ #{code} }}", _escape(problem.meaning), advice
+        for code, problem in sorted(problems.items()):
+            advice = (f"**{advice.status}** {_escape(advice.next_step)}" for advice in problem.all_advice)
+            yield _definition(f"`{code}`{{ #{code} }}", "<br>".join([_escape(problem.meaning), *advice]))
 
 
 def _events(document: dict[str, Any]) -> Iterator[str]:
@@ -131,7 +143,7 @@ def _events(document: dict[str, Any]) -> Iterator[str]:
     for topic, channel in document["channels"].items():
         publishers, subscribers = channel["parameters"]["publisher"]["enum"], channel["x-subscribers"]
         yield f"## Topic {topic}"
-        yield f"Published by {', '.join(publishers)}. Subscribed to by {', '.join(subscribers) or 'no service'}."
+        yield f"Publishers: {', '.join(publishers)}. Subscribers: {', '.join(subscribers) or 'none'}."
         for key, message in channel["messages"].items():
             payloads.add(payload := message["payload"]["$ref"].rpartition("/")[2])
             yield f"### {schemas[payload]['title']} {{ #{payload} }}"

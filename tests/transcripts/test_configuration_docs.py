@@ -1,12 +1,11 @@
 """Tests that docs/configuration.md matches the settings classes, and that the code reads every setting.
 
-With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the page's settings table is regenerated first.
+With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the page's settings tables are regenerated first.
 """
 
 import os
 import re
-from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from pydantic.fields import FieldInfo
@@ -29,30 +28,26 @@ SERVICES: dict[str, type[ServiceSettings]] = {
 }
 
 
-def render_table() -> str:
-    """Render all service settings as a Markdown table, with the settings that most services share first."""
-    services_by_setting: dict[str, list[str]] = defaultdict(list)
-    fields: dict[str, FieldInfo] = {}
-    for service, settings in SERVICES.items():
-        for name, field in settings.model_fields.items():
-            services_by_setting[name].append(service)
-            fields[name] = field
-    rows = [
-        _row(services, name, fields[name])
-        for name, services in sorted(services_by_setting.items(), key=_most_shared_first)
-    ]
-    return "\n".join(["| Setting | Services | Default | Range | Description |", "|---|---|---|---|---|", *rows, ""])
+def render_tables() -> str:
+    """Render one Markdown table of the framework's settings, and one for each service that adds its own."""
+    shared = ServiceSettings.model_fields
+    groups = {"All services": shared} | {
+        f"The {service} service": {name: field for name, field in settings.model_fields.items() if name not in shared}
+        for service, settings in SERVICES.items()
+    }
+    return "".join(_table(title, fields) for title, fields in groups.items() if fields) + "\n"
 
 
-def _most_shared_first(setting: tuple[str, list[str]]) -> int:
-    return -len(setting[1])
+def _table(title: str, fields: Mapping[str, FieldInfo]) -> str:
+    rows = (_row(name, field) for name, field in fields.items())
+    return "\n".join([f"\n### {title}\n", "| Setting | Default | Description |", "|---|---|---|", *rows, ""])
 
 
-def _row(services: list[str], name: str, field: FieldInfo) -> str:
+def _row(name: str, field: FieldInfo) -> str:
     assert field.description, f"{name} has no description"
-    service_names = "all" if len(services) == len(SERVICES) else ", ".join(services)
     default = "required" if field.is_required() else _format_value(field.default)
-    return f"| `{name.upper()}` | {service_names} | {default} | {' to '.join(_bounds(field))} | {field.description} |"
+    bounds = " to ".join(_bounds(field))
+    return f"| `{name.upper()}` | {default} | {field.description}{bounds and f' Range: {bounds}.'} |"
 
 
 def _bounds(field: FieldInfo) -> Iterator[str]:
@@ -75,7 +70,7 @@ def test_the_configuration_page_lists_every_setting() -> None:
     text = PAGE.read_text()
     before, _, rest = text.partition(BEGIN)
     _, _, after = rest.partition(END)
-    generated = f"{before}{BEGIN}{render_table()}{END}{after}"
+    generated = f"{before}{BEGIN}{render_tables()}{END}{after}"
     if os.environ.get("DOCKYARD_REWRITE_TRANSCRIPTS"):
         PAGE.write_text(generated)
 
