@@ -24,6 +24,7 @@ TESTED_BLOCKS = {
     ("README.md", "text"): "tests/e2e/test_readme.py",
     ("docs/authentication.md", "text"): "tests/e2e/test_readme.py",
     ("docs/deployment.md", "json"): "tests/docs/test_examples.py",
+    ("docs/how-to/add-a-service.md", "text"): "tests/examples/generator_checks.py",
     ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
     ("docs/postgresql.md", "sql"): "tests/docs/test_examples.py",
     ("docs/walkthrough.md", "text"): "tests/e2e/test_readme.py",
