@@ -36,7 +36,7 @@ from dockyard_cli.peer_secrets import complete_peer_secrets
 from dockyard_cli.plugins import Secrets
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
 from dockyard_cli.remote_deployment import RemoteDeployment
-from dockyard_cli.system import System
+from dockyard_cli.system import ServiceSpec, System
 
 # Subdirectories for the infrastructure and for the CLI ("tools").
 NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
@@ -135,17 +135,35 @@ class SecretsDirectory:
         namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
         for generate in self._system.load_plugin().secrets:
             created += self._store_together(generate())
-        urls, reader_password = {}, _generate_password()
+        logins = {}
         for name, service in self._system.services.items():
             role = database_name(self._system.name, name)
             url = f"postgresql://{role}:{_generate_password()}@{servers.postgres}/{role}"
-            login = self._parse_login(name, "database_url", self._get_or_create(created, name, "database_url", url))
-            urls[name] = build_database_url(login.url, login.database, READONLY_ROLE, reader_password)
+            logins[name] = self._parse_login(
+                name, "database_url", self._get_or_create(created, name, "database_url", url)
+            )
             if service.uses_redis:
                 self._get_or_create(created, name, "redis_url", f"redis://:{quote(redis_password)}@{servers.redis}/0")
                 self._get_or_create(created, name, "redis_namespace", namespace)
-        self._get_or_create(created, TOOLS, TARGET_FILE, _build_target_json(self._system, urls))
-        return created + self._add_peer_secrets()
+        return created + self._add_to_target(logins) + self._add_peer_secrets()
+
+    def _add_to_target(self, logins: Mapping[str, DatabaseLogin]) -> list[Path]:
+        """Add the services that the CLI's target file does not list yet, and return its path if it was written."""
+        path, target = self._directory / TOOLS / TARGET_FILE, RemoteDeployment({})
+        with translate_write_errors(path, DIRECTORY_HINT):
+            if path.exists():
+                self._read(TOOLS, TARGET_FILE)
+                target = RemoteDeployment.from_file(path)
+        missing = {name: login for name, login in logins.items() if name not in target.services}
+        if not missing:
+            return []
+        # The read-only role is the same in every database, so it has one password.
+        readers = (self._parse_login(TOOLS, TARGET_FILE, url) for url in target.database_urls.values())
+        password = next((login.password for login in readers if login.role == READONLY_ROLE), _generate_password())
+        for name, login in missing.items():
+            target.services[name] = _address_in_deployment(self._system.services[name])
+            target.database_urls[name] = build_database_url(login.url, login.database, READONLY_ROLE, password)
+        return [_write_atomically(path, msgspec.json.encode(target).decode())]
 
     def _add_peer_secrets(self) -> list[Path]:
         """Give every pair of gRPC peers a secret, keeping the existing ones, and return the files written."""
@@ -334,18 +352,7 @@ def _generate_password() -> str:
     return secrets.token_urlsafe(24)
 
 
-def _build_target_json(system: System, database_urls: Mapping[str, str]) -> str:
-    """Build the JSON file that tells the CLI (`--target`) a deployment's service addresses and database URLs.
-
-    Service names are used as host names, so the file works only inside the deployment's network.
-    """
-    services = {
-        name: ServiceAddress(
-            service.host_name,
-            service.http_port,
-            service.grpc_port,
-            f"http://{service.host_name}-admin:{service.admin_http_port}",
-        )
-        for name, service in system.services.items()
-    }
-    return msgspec.json.encode(RemoteDeployment(services, dict(database_urls))).decode()
+def _address_in_deployment(service: ServiceSpec) -> ServiceAddress:
+    """Return a service's address for the CLI's target file. It works only inside the deployment's network."""
+    admin_url = f"http://{service.host_name}-admin:{service.admin_http_port}"
+    return ServiceAddress(service.host_name, service.http_port, service.grpc_port, admin_url)

@@ -123,9 +123,20 @@ def test_compose_passes_on_a_services_options_and_settings(tmp_path: Path) -> No
     }
 
 
-def test_the_cli_finds_a_service_with_an_underscore_in_its_name(tmp_path: Path) -> None:
-    create_varied_project(tmp_path)
-    target = RemoteDeployment.from_file(create_secrets(tmp_path / "secrets", cwd=tmp_path) / "tools/target.json")
+def test_the_cli_finds_a_service_that_was_added_after_the_secrets_were_created(tmp_path: Path) -> None:
+    def create_target() -> RemoteDeployment:
+        secrets = create_secrets(tmp_path / "secrets", "--development-key", cwd=tmp_path)
+        return RemoteDeployment.from_file(secrets / "tools/target.json")
+
+    write_system(tmp_path, FIRST_SERVICES)
+    before = create_target()
+    system = create_varied_project(tmp_path)
+    target = create_target()
+
+    assert target.development_key == before.development_key
+    assert target.database_urls.keys() == system.services.keys()
+    passwords = {urlsplit(url).password for url in target.database_urls.values()}
+    assert passwords == {urlsplit(before.database_urls["trips"]).password}
     container = compose_services(tmp_path)[str(urlsplit(target.urls["gift_cards"]).hostname)]
     assert container["networks"]["gift-cards-data"]["aliases"] == [urlsplit(target.admin_urls["gift_cards"]).hostname]
 
