@@ -40,14 +40,15 @@ def render_tables() -> str:
 
 def _table(title: str, fields: Mapping[str, FieldInfo]) -> str:
     rows = (_row(name, field) for name, field in fields.items())
-    return "\n".join([f"\n### {title}\n", "| Setting | Default | Description |", "|---|---|---|", *rows, ""])
+    return "\n".join([f"\n### {title}\n", "| Setting | Description |", "|---|---|", *rows, ""])
 
 
 def _row(name: str, field: FieldInfo) -> str:
     assert field.description, f"{name} has no description"
-    default = "required" if field.is_required() else _format_value(field.default)
+    value = "" if field.is_required() else _format_value(field.default)
+    default = " **Required.**" if field.is_required() else value and f" Default: `{value}`."
     bounds = " to ".join(_bounds(field))
-    return f"| `{name.upper()}` | {default} | {field.description}{bounds and f' Range: {bounds}.'} |"
+    return f"| `{name.upper()}` | {field.description}{default}{bounds and f' Range: {bounds}.'} |"
 
 
 def _bounds(field: FieldInfo) -> Iterator[str]:
@@ -63,7 +64,7 @@ def _bounds(field: FieldInfo) -> Iterator[str]:
 def _format_value(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
-    return f"{value:,g}" if isinstance(value, float | int) else str(value)
+    return f"{value:g}" if isinstance(value, float) else str(value)
 
 
 def test_the_configuration_page_lists_every_setting() -> None:
