@@ -3,7 +3,7 @@
 import multiprocessing
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import redirect_stdout
 from dataclasses import dataclass, field
@@ -75,7 +75,9 @@ def _import_and_describe(system: System, name: str) -> ServiceEvents:
 def describe_service(service: Service[Any]) -> ServiceEvents:
     """Describe the topics that a service uses, and what it sends to and receives from each."""
     part = ServiceEvents()
-    uses = [("send", topic, topic.events) for topic in service.published_topics]
+    uses: list[tuple[str, Topic, Sequence[type]]] = [
+        ("send", topic, topic.events) for topic in service.published_topics
+    ]
     uses += [("receive", topic, event_types) for topic, event_types in service.subscribed_events.items()]
     for action, topic, event_types in uses:
         part.channels[topic.name] = _describe_channel(topic, part.schemas)

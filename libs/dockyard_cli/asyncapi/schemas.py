@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
@@ -49,7 +49,7 @@ def describe_payload(event_type: type, key: str, schemas: dict[str, Schema]) -> 
         schemas: The schemas by key.
     """
     if issubclass(event_type, Message):
-        return _describe_message(event_type.DESCRIPTOR, schemas)
+        return _describe_message(cast(Descriptor, event_type.DESCRIPTOR), schemas)
     if issubclass(event_type, BaseModel):
         roots, document = models_json_schema([(event_type, "serialization")], ref_template="{model}")
         root, definitions = roots[event_type, "serialization"], document["$defs"]
@@ -101,6 +101,7 @@ def _describe_message(message: Descriptor, schemas: dict[str, Schema]) -> Schema
 
 def _describe_field(field: FieldDescriptor, schemas: dict[str, Schema]) -> Schema:
     """Describe a field's JSON form, and add the number and type that a reader of the binary form needs."""
+    schema: Schema
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         key, value = field.message_type.fields
         schema = {"type": "object", "additionalProperties": _describe_value(value, schemas)}
@@ -124,5 +125,7 @@ def _describe_value(field: FieldDescriptor, schemas: dict[str, Schema]) -> Schem
 
 
 def _type_name(field: FieldDescriptor) -> str:
-    named = field.message_type or field.enum_type
-    return str(named.full_name if named else FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower())
+    if named := field.message_type or field.enum_type:
+        return str(named.full_name)
+    kinds = FieldDescriptorProto.Type
+    return kinds.Name(kinds.ValueType(field.type)).removeprefix("TYPE_").lower()
