@@ -69,7 +69,7 @@ $(shell $(IS_HERE) || rm -f $(UV))
 
 .PHONY: help
 help: ## List the targets
-	@echo 'Dockyard. Use ARGS="…" to pass arguments to demo, bench, up, audit and the tests.'
+	@echo 'Dockyard. Use ARGS="…" to pass arguments to demo, bench, dev, up, audit and the tests.'
 	@echo
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
 
@@ -328,6 +328,10 @@ bench-peers: $(STAMP) ## Measure the same four-step saga on Dockyard, Restate an
 .PHONY: compare
 compare: $(STAMP) ## Compare the coordination modes under the same orders and faults
 	$(BIN)/dockyard compare $(ARGS)
+
+.PHONY: dev
+dev: $(CLI) ## Run the platform in the foreground, and restart a service when its files change
+	$(BIN)/dockyard dev $(ARGS)
 
 .PHONY: up
 up: $(CLI) ## Start the platform in the background

@@ -37,7 +37,7 @@ RICH_HELP_WIDTH_MIN = 80
 # The sections of `dockyard --help` and their commands, in display order. Unlisted commands go under "Commands".
 HELP_SECTIONS: Mapping[str, Sequence[str]] = {
     "Generate code": ("new", "vendor"),
-    "Run the platform": ("up", "down", "restart", "status", "install-servers"),
+    "Run the platform": ("dev", "env", "up", "down", "restart", "status", "install-servers"),
     "Use the services": ("token", "call"),
     "Inspect": ("logs", "trace", "audit", "asyncapi"),
     "Repair": ("tx", "dead-letters", "rebuild-projection"),

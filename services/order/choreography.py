@@ -49,7 +49,7 @@ def start_checkout(tx: Transaction, order: Order, card: str) -> None:
         coordination=order.coordination,
         at=to_timestamp(order.placed_at),
         card=card,
-        time_left_ms=int(service.settings.choreography_deadline_seconds * 1000),
+        time_left_ms=int((service.settings.choreography_deadline_seconds + service.settings.breakpoint_seconds) * 1000),
     )
     tx.publish(ORDERS, placed, key=order.id)
     tx.defer(insert_checkouts, NewCheckout(order.id, tx.traceparent, order.placed_at))

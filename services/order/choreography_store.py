@@ -143,5 +143,5 @@ async def park(connection: Connection, reasons: Mapping[str, str]) -> None:
 
 
 def _timeouts() -> dict[str, float]:
-    seconds = service.settings.choreography_deadline_seconds
+    seconds = service.settings.choreography_deadline_seconds + service.settings.breakpoint_seconds
     return {"seconds": seconds, "undo_seconds": seconds * COMPENSATION_DEADLINE_FACTOR}

@@ -47,7 +47,8 @@ async def provider(context: ServiceContext) -> AsyncIterator[PaymentProvider]:
     policy = context.safeguards.call_policy(
         "payment provider", context.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
     )
-    client = PaymentProvider(context.peer_address("psp"), settings.psp_api_key, settings.psp_timeout_seconds, policy)
+    timeout_seconds = settings.psp_timeout_seconds + settings.breakpoint_seconds
+    client = PaymentProvider(context.peer_address("psp"), settings.psp_api_key, timeout_seconds, policy)
     async with aclosing(client):
         yield client
 

@@ -25,6 +25,7 @@ TESTED_BLOCKS = {
     ("docs/authentication.md", "text"): "tests/e2e/test_readme.py",
     ("docs/deployment.md", "json"): "tests/docs/test_examples.py",
     ("docs/how-to/add-a-service.md", "text"): "tests/examples/generator_checks.py",
+    ("docs/how-to/develop-and-debug.md", "json"): "tests/integration/local/test_dev.py",
     ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
     ("docs/postgresql.md", "sql"): "tests/docs/test_examples.py",
     ("docs/walkthrough.md", "text"): "tests/e2e/test_readme.py",

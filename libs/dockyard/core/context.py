@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dockyard.auth.grpc_guards import peer_metadata
@@ -97,7 +98,11 @@ class ServiceContext:
     def grpc_client(self, peer: str) -> GrpcServiceClient:
         """Return the shared gRPC client of a peer. Raises `StartupError` if the peer is not configured."""
         if peer not in self._grpc_clients:
-            channel = create_channel(self.peer_address(peer), get_certificate_store(self.settings.tls_directory))
+            channel = create_channel(
+                self.peer_address(peer),
+                get_certificate_store(self.settings.tls_directory),
+                breakpoint_seconds=self.settings.breakpoint_seconds,
+            )
             self.exit_stack.push_async_callback(channel.close)
             policy = self.safeguards.call_policy(peer, self.clock)
             self._grpc_clients[peer] = GrpcServiceClient(peer, channel, policy, peer_metadata(self.settings, peer))
@@ -127,16 +132,19 @@ async def open_context(
 ) -> AsyncIterator[ServiceContext]:
     """Create a service's context, whose pools connect on first use, and close all its resources on exit."""
     url, application = settings.database_url, f"dockyard-{name}"
-    database = Database.open(url, settings.database_pool_size, application)
-    short_lock_database = Database.open_short_lock_pool(url, application)
-    cluster_database = Database.open(url, CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
+    open_pool = partial(Database.open, url, breakpoint_seconds=settings.breakpoint_seconds)
+    database = open_pool(settings.database_pool_size, application)
+    short_lock_database = Database.open_short_lock_pool(url, application, settings.breakpoint_seconds)
+    cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
+    # Twice, because a pause can begin when part of the lease has passed.
+    lease_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
     async with AsyncExitStack() as stack:
         for pool in (database, short_lock_database, cluster_database):
             stack.push_async_callback(pool.close)
         certificates = get_certificate_store(settings.tls_directory)
         verify = certificates.for_http_client() if certificates else None
         leases = await stack.enter_async_context(
-            open_lease_store(settings.lease_store_url, settings.lease_seconds, cluster_database, name, verify)
+            open_lease_store(settings.lease_store_url, lease_seconds, cluster_database, name, verify)
         )
         yield ServiceContext(
             name=name,

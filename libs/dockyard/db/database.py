@@ -43,7 +43,6 @@ SESSION_SETTINGS = {
     "default_transaction_isolation": "read committed",
     "standard_conforming_strings": "on",
     "statement_timeout": str(STATEMENT_TIMEOUT_MS),
-    "idle_in_transaction_session_timeout": str(IDLE_IN_TRANSACTION_TIMEOUT_MS),
     "idle_session_timeout": "0",
 }
 # An acknowledged commit must survive a crash. Every other value guarantees that, and is kept.
@@ -66,11 +65,19 @@ class Database:
         engine: The `AsyncEngine`, for work that needs none of the libraries, such as a report.
     """
 
-    def __init__(self, url: str, pool_size: int, application_name: str, settings: Mapping[str, str]) -> None:
+    def __init__(
+        self,
+        url: str,
+        pool_size: int,
+        application_name: str,
+        settings: Mapping[str, str],
+        response_timeout_seconds: float,
+    ) -> None:
         self.name = postgres.database_name(url)
         self._url = url
         self._application_name = application_name
         self._settings = settings
+        self._response_timeout_seconds = response_timeout_seconds
         self._stale_before = 0.0
         self.engine = create_async_engine(
             "postgresql+asyncpg://",
@@ -96,6 +103,7 @@ class Database:
         lock_timeout_ms: int = LOCK_TIMEOUT_MS,
         pool: str = "ordinary",
         first_schema: str = "",
+        breakpoint_seconds: float = 0.0,
     ) -> "Database":
         """Create a database connection pool that connects on first use.
 
@@ -106,23 +114,35 @@ class Database:
             lock_timeout_ms: How long a statement waits for a lock before it raises `LockTimeoutError`.
             pool: The pool's label in metrics.
             first_schema: A schema to search before `public`.
+            breakpoint_seconds: Added to the time that a transaction may be idle, and that a response may take.
         """
-        settings = {**SESSION_SETTINGS, "lock_timeout": str(lock_timeout_ms)}
+        settings = {
+            **SESSION_SETTINGS,
+            "lock_timeout": str(lock_timeout_ms),
+            "idle_in_transaction_session_timeout": str(
+                IDLE_IN_TRANSACTION_TIMEOUT_MS + round(breakpoint_seconds * 1000)
+            ),
+        }
         if first_schema:
             settings["search_path"] = f"{first_schema}, public"
-        database = cls(url, pool_size, application_name, settings)
+        database = cls(url, pool_size, application_name, settings, RESPONSE_TIMEOUT_SECONDS + breakpoint_seconds)
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
         return database
 
     @classmethod
-    def open_short_lock_pool(cls, url: str, application_name: str) -> "Database":
+    def open_short_lock_pool(cls, url: str, application_name: str, breakpoint_seconds: float = 0.0) -> "Database":
         """Create a small, separate database connection pool with a short lock timeout.
 
         Its connections wait only briefly for locks, so one is soon free for work that releases locks.
         """
         return cls.open(
-            url, SHORT_LOCK_POOL_SIZE, application_name, lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS, pool="short_lock"
+            url,
+            SHORT_LOCK_POOL_SIZE,
+            application_name,
+            lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS,
+            pool="short_lock",
+            breakpoint_seconds=breakpoint_seconds,
         )
 
     @asynccontextmanager
@@ -206,7 +226,7 @@ class Database:
         driver = await postgres.connect(
             self._url,
             target_session_attrs="read-write",
-            command_timeout=RESPONSE_TIMEOUT_SECONDS,
+            command_timeout=self._response_timeout_seconds,
             max_cached_statement_lifetime=PREPARED_STATEMENT_TTL_SECONDS,
             server_settings={"application_name": self._application_name},
         )

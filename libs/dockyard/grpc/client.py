@@ -26,24 +26,28 @@ CONNECT_TIMEOUT_MS = 2_000
 R = TypeVar("R")
 
 
-def create_channel(address: str, certificates: CertificateStore | None = None) -> grpc.aio.Channel:
+def create_channel(
+    address: str, certificates: CertificateStore | None = None, *, breakpoint_seconds: float = 0.0
+) -> grpc.aio.Channel:
     """Create a gRPC channel that detects a dead server with keepalive pings and reconnects quickly.
 
     Args:
         address: `host:port` or `ipv4:host:port,host:port`. Calls are balanced round robin over all its addresses.
         certificates: Enables mTLS. Without it, the channel is not encrypted.
+        breakpoint_seconds: Added to the time that a ping or a connection attempt may take.
     """
+    breakpoint_ms = round(breakpoint_seconds * 1000)
     first, _, others = address.removeprefix("ipv4:").partition(",")
     options = [
         GRPC_NO_PROXY,
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
         ("grpc.lb_policy_name", "round_robin"),
-        *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, grpc_server.PEER_KEEPALIVE_TIMEOUT_MS),
+        *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, grpc_server.PEER_KEEPALIVE_TIMEOUT_MS + breakpoint_ms),
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_BACKOFF_MS_MAX),
         # Despite its name, this option is the connect timeout (MIN_CONNECT_TIMEOUT in gRPC's connection backoff).
-        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS),
+        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS + breakpoint_ms),
         *([("grpc.default_authority", first)] if others else ()),
     ]
     if certificates is None:

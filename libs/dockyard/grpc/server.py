@@ -252,6 +252,7 @@ def create_server(
         The server, and an async function that sets its health status to serving (True) or not serving (False).
     """
     interceptor = _Interceptor(authorise, priority)
+    breakpoint_ms = round(connection_options.breakpoint_seconds * 1000)
     server = grpc.aio.server(
         interceptors=[interceptor],
         options=[
@@ -260,10 +261,10 @@ def create_server(
             ("grpc.max_metadata_size", METADATA_BYTES_MAX),
             # With SO_REUSEPORT, a second process on the same port receives half of the connections.
             ("grpc.so_reuseport", int(connection_options.reuse_port)),
-            *keepalive_options(KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS),
+            *keepalive_options(KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS + breakpoint_ms),
             ("grpc.server_handshake_timeout_ms", HANDSHAKE_TIMEOUT_MS),
             ("grpc.max_connection_age_ms", int(connection_options.max_age_seconds * 1000)),
-            ("grpc.max_connection_age_grace_ms", CONNECTION_AGE_GRACE_MS),
+            ("grpc.max_connection_age_grace_ms", CONNECTION_AGE_GRACE_MS + breakpoint_ms),
             ("grpc.max_allowed_incoming_connections", CONNECTIONS_MAX),
             ("grpc.max_concurrent_streams", CONCURRENT_STREAMS_MAX),
             ("grpc.keepalive_permit_without_calls", 1),

@@ -102,6 +102,7 @@ def step_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
 
 
 def _timeout_ms(context: ServiceContext, command: ActionCommand) -> int:
+    settings = context.settings
     if command.mode is ExecutionMode.PREPARE:
-        return round(context.settings.prepared_tx_resolve_after_seconds * 1000)
-    return command.hold_timeout_ms or round(context.settings.hold_timeout_seconds * 1000)
+        return round((settings.prepared_tx_resolve_after_seconds + settings.breakpoint_seconds) * 1000)
+    return command.hold_timeout_ms or round((settings.hold_timeout_seconds + settings.breakpoint_seconds) * 1000)

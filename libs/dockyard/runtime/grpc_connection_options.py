@@ -21,10 +21,12 @@ class GrpcServerConnectionOptions:
     Attributes:
         max_age_seconds: The age at which the server gracefully closes a connection.
         reuse_port: If true, another process may listen on the same port (`SO_REUSEPORT`).
+        breakpoint_seconds: Added to the time that a ping or a call on an old connection may take.
     """
 
     max_age_seconds: float = CONNECTION_AGE_SECONDS_MAX
     reuse_port: bool = False
+    breakpoint_seconds: float = 0.0
 
     @classmethod
     def from_shutdown_delay(cls, shutdown_delay_seconds: float, *, reuse_port: bool) -> "GrpcServerConnectionOptions":

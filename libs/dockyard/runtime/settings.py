@@ -7,7 +7,7 @@ noticed. Field descriptions are published in docs/configuration.md.
 
 import json
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeVar
 
@@ -327,6 +327,13 @@ class ServiceSettings(DatabaseSettings):
     hold_resolve_interval_seconds: float = Field(
         default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
     )
+    breakpoint_seconds: float = Field(
+        default=0,
+        ge=0,
+        le=86_400,
+        description="For development only: time that is added to the timeouts that a process at a breakpoint would"
+        " exceed. `dockyard dev --except` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
+    )
     failpoint: str = Field(
         default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
     )
@@ -356,6 +363,16 @@ class ServiceSettings(DatabaseSettings):
             raise PydanticCustomError("development_key", "not allowed together with AUTH_ISSUER; remove it")
         return key
 
+    @field_validator("breakpoint_seconds")
+    @classmethod
+    def _refuse_outside_development(cls, seconds: float, info: ValidationInfo) -> float:
+        # In production, a frozen process would keep its locks and its sagas for this long.
+        if seconds and not (info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"):
+            raise PydanticCustomError(
+                "breakpoint_seconds", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
+            )
+        return seconds
+
     @field_validator("peer_secrets", mode="before")
     @classmethod
     def _parse_secret_file(cls, value: object) -> object:
@@ -363,8 +380,11 @@ class ServiceSettings(DatabaseSettings):
 
     @property
     def grpc_connection_options(self) -> GrpcServerConnectionOptions:
-        """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
-        return GrpcServerConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
+        """The gRPC server's connection options, derived from the other settings."""
+        options = GrpcServerConnectionOptions.from_shutdown_delay(
+            self.shutdown_delay_seconds, reuse_port=self.reuse_port
+        )
+        return replace(options, breakpoint_seconds=self.breakpoint_seconds)
 
 
 def split_list(setting: str) -> list[str]:

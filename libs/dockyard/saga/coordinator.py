@@ -167,6 +167,7 @@ class Coordinator:
             InDoubtError: If the call may have taken effect.
         """
         runtime = self._running().runtime
+        timeout_seconds += runtime.context.settings.breakpoint_seconds
         deadline = Deadline.after(timeout_seconds, runtime.context.clock.monotonic())
         command = SagaCommand(action.participant, action.name, transaction_id, request, action=action)
         context = CommandContext(transaction_id, action.name, Operation.DO, 1, deadline)

@@ -148,6 +148,7 @@ class SagaExecutor:
         is_awaited: Returns whether a request waits for a saga to end, given the saga's id.
         can_take_over: Returns False for a saga that this process should leave to another replica for now.
         committer: Commits a step together with its log entries, if both are in the same database.
+        breakpoint_seconds: Added to the timeout of every step.
     """
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
@@ -163,6 +164,7 @@ class SagaExecutor:
         is_awaited: Callable[[str], bool] = lambda saga_id: False,
         can_take_over: Callable[[StoredSaga], bool] = lambda stored: True,
         committer: LocalStepCommitter | None = None,
+        breakpoint_seconds: float = 0.0,
     ) -> None:
         for saga in sagas.values():
             declare_failpoints(*saga_failpoints(saga))
@@ -176,7 +178,7 @@ class SagaExecutor:
             for saga in sagas.values()
             if saga.concurrency_max is not None
         }
-        self._invoker = StepInvoker(participants, clock)
+        self._invoker = StepInvoker(participants, clock, breakpoint_seconds)
         self._log = saga_log
         self._membership = membership
         self._clock = clock

@@ -206,7 +206,7 @@ async def _call_handler(unit: UnitOfWork, work: LocalWork, action_result: Any) -
     """Call a handler with its timeout. The executor's own timeout stops only the wait for the batch, not the batch."""
     call = work.call
     assert call.handler is not None
-    timeout = asyncio.timeout(call.timeout_seconds)
+    timeout = asyncio.timeout(call.timeout_seconds + unit.context.settings.breakpoint_seconds)
     try:
         async with timeout:
             return await call.handler(Transaction(unit, work.run.id, call.key), work.run, action_result)

@@ -84,6 +84,7 @@ class RemoteParticipant:
         call: Sends a batch of command messages with a timeout in seconds, and returns their results in order.
         clock: The source of time for deadlines.
         calls_in_flight_max: The maximum number of concurrent calls for actions, and separately for completions.
+        breakpoint_seconds: Added to the upper limit of a call's timeout.
     """
 
     def __init__(
@@ -93,11 +94,13 @@ class RemoteParticipant:
         call: SendCommands,
         clock: Clock,
         calls_in_flight_max: int,
+        breakpoint_seconds: float = 0.0,
     ) -> None:
         self.name = name = policy.peer
         self._policy = policy
         self._coordinator = coordinator
         self._call = call
+        self._call_timeout_seconds_max = CALL_TIMEOUT_SECONDS_MAX + breakpoint_seconds
         self._clock = clock
         self._action_batcher = self._create_batcher(f"call {name}", self._execute_with_breaker, calls_in_flight_max)
         self._completion_batcher = self._create_batcher(
@@ -234,7 +237,7 @@ class RemoteParticipant:
         for command, seconds in zip(commands, remaining_seconds, strict=True):
             command.message.time_left_ms = max(round(seconds * deadline_fraction * 1000), 1)
         results = await self._call(
-            [command.message for command in commands], min(max(remaining_seconds), CALL_TIMEOUT_SECONDS_MAX)
+            [command.message for command in commands], min(max(remaining_seconds), self._call_timeout_seconds_max)
         )
         return [
             _to_pending_result(result) if isinstance(result, asyncio.Future) else _parse_result(result)
@@ -316,10 +319,11 @@ def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
 
 
 def create_remote_participant(
-    peer: GrpcServiceClient, coordinator: str, clock: Clock, calls_in_flight_max: int
+    peer: GrpcServiceClient, coordinator: str, clock: Clock, calls_in_flight_max: int, breakpoint_seconds: float = 0.0
 ) -> RemoteParticipant:
     """Create the client through which sagas send commands to a remote service, in batches over gRPC streams."""
-    return RemoteParticipant(peer.policy, coordinator, _CommandStreams(peer, clock).send, clock, calls_in_flight_max)
+    send = _CommandStreams(peer, clock).send
+    return RemoteParticipant(peer.policy, coordinator, send, clock, calls_in_flight_max, breakpoint_seconds)
 
 
 class _CommandStreams:

@@ -85,7 +85,11 @@ class CoordinatorRuntime:
         settings = context.settings
         self.participants = {
             name: create_remote_participant(
-                context.grpc_client(name), context.name, context.clock, settings.participant_batches_in_flight_max
+                context.grpc_client(name),
+                context.name,
+                context.clock,
+                settings.participant_batches_in_flight_max,
+                settings.breakpoint_seconds,
             )
             for name in participants_of(*sagas.values())
         }
@@ -109,6 +113,7 @@ class CoordinatorRuntime:
             is_awaited=self._watcher.is_awaited,
             can_take_over=self._can_take_over,
             committer=local_steps,
+            breakpoint_seconds=settings.breakpoint_seconds,
         )
         self._add_tasks()
 

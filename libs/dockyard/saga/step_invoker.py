@@ -64,9 +64,10 @@ def call_failpoints(saga: SagaPlan) -> tuple[str, ...]:
 class StepInvoker:
     """The caller of saga participants, which makes one attempt of a step and returns a log entry for it."""
 
-    def __init__(self, participants: Mapping[str, SagaParticipant], clock: Clock) -> None:
+    def __init__(self, participants: Mapping[str, SagaParticipant], clock: Clock, breakpoint_seconds: float) -> None:
         self._participants = participants
         self._clock = clock
+        self._breakpoint_seconds = breakpoint_seconds
         self._classifier = FailureClassifier()
 
     async def attempt(
@@ -118,7 +119,7 @@ class StepInvoker:
         call_name = f"{step.name}.{context.operation}"
         failpoint(f"saga.before-call:{call_name}")
         try:
-            result = await self._execute(make_command, instance, state.results, step.timeout_seconds, context)
+            result = await self._execute(make_command, instance, state.results, self._timeout_seconds(step), context)
             self._classifier.record_response(call_name, self._clock.monotonic())
             return result
         except DockyardError as error:
@@ -162,9 +163,12 @@ class StepInvoker:
 
         A compensation therefore has its full timeout, however late the action was.
         """
-        deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())
+        deadline = Deadline.after(self._timeout_seconds(step), self._clock.monotonic())
         code, message = (state.undo.code, state.undo.message) if state.undo else ("", "")
         return CommandContext(instance.saga_id, step.name, operation, attempt, deadline, code, message)
+
+    def _timeout_seconds(self, step: Step) -> float:
+        return step.timeout_seconds + self._breakpoint_seconds
 
 
 def _to_storable(result: Any) -> Any:

@@ -508,7 +508,9 @@ class Service(Generic[S]):
 
         async def open_client(context: ServiceContext) -> AsyncIterator[httpx.AsyncClient]:
             policy = context.safeguards.call_policy(peer, context.clock)
-            async with ResilientHttpClient(context.peer_address(peer), policy, **options) as client:
+            seconds = context.settings.breakpoint_seconds
+            longer_timeouts: dict[str, Any] = {"timeout": seconds, "deadline_seconds": seconds} if seconds else {}
+            async with ResilientHttpClient(context.peer_address(peer), policy, **options | longer_timeouts) as client:
                 yield client
 
         return self.resource(open_client)

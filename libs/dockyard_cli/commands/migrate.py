@@ -24,7 +24,7 @@ def new(
     """Write the migration from a service's existing migrations to its SQLAlchemy models.
 
     Uses Alembic's autogenerate on a temporary database, so no platform needs to be running. Review the new file.
-    `dockyard up` and `dockyard restart` apply it.
+    `dockyard up` and `dockyard restart` apply it, and a running `dockyard dev` does so at once.
     """
     from dockyard_cli.local.options import PlatformOptions
     from dockyard_cli.local.temp_platform import temporary_platform

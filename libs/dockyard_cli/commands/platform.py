@@ -19,7 +19,7 @@ from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System, find_file
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rich.console import RenderableType
 
@@ -69,6 +69,7 @@ ReplicasOption = Annotated[
         "The first replica uses the default ports.",
     ),
 ]
+SeedOption = Annotated[bool, typer.Option(help="Load the sample data, if the system's plugin has any.")]
 SettingsOption = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="SERVICE.SETTING=VALUE", help="Override a setting, as in trips.log_level=DEBUG."),
@@ -91,7 +92,7 @@ def up(
     liveness_timeout: LivenessTimeoutOption = 200.0,
     replicas: ReplicasOption = "",
     settings: SettingsOption = None,
-    seed: Annotated[bool, typer.Option(help="Load the sample data, if the system's plugin has any.")] = True,
+    seed: SeedOption = True,
     as_json: JsonOption = False,
 ) -> None:
     """Start PostgreSQL, Redis and the services.
@@ -112,14 +113,14 @@ def up(
         liveness_timeout_seconds=liveness_timeout,
         replicas=_parse_replicas(replicas, options.system),
     )
-    overrides = _parse_settings(settings or [], options.system)
+    overrides = parse_settings(settings or [], options.system)
     for service, values in overrides.items():
         options = options.with_settings(service, **values)
     plugin = options.system.load_plugin() if seed else Plugin()
     if not (detach or platform.is_up()):
         _run_foreground(platform, options, plugin, as_json)
     elif platform.up(options, report=_print_progress):
-        seeded = asyncio.run(_seed(platform, options, plugin))
+        seeded = asyncio.run(load_sample_data(platform, options, plugin, _print_progress))
         _print_started(platform, options, as_json, seeded_by=plugin if seeded else None)
     else:
         for service in overrides:
@@ -128,19 +129,21 @@ def up(
         _print_started(platform, options, as_json, already_up=True)
 
 
-async def _seed(platform: "LocalPlatform", options: "PlatformOptions", plugin: Plugin) -> bool:
+async def load_sample_data(
+    platform: "LocalPlatform", options: "PlatformOptions", plugin: Plugin, report: "Callable[[str], None]"
+) -> bool:
     """Load the plugin's sample data. Return False if it has none, or if there is no token to load it with."""
     if plugin.seed is None:
         return False
-    if _services_with_issuer(options) and not environment_token():
-        _print_progress(f"skipping the sample data: with an identity provider, loading it needs a token in {TOKEN_ENV}")
+    if services_with_issuer(options) and not environment_token():
+        report(f"skipping the sample data: with an identity provider, loading it needs a token in {TOKEN_ENV}")
         return False
-    _print_progress("loading the sample data")
+    report("loading the sample data")
     await plugin.seed(platform)
     return True
 
 
-def _services_with_issuer(options: "PlatformOptions") -> list[str]:
+def services_with_issuer(options: "PlatformOptions") -> list[str]:
     """Return the services that accept an identity provider's tokens instead of development tokens."""
     from dockyard_cli.local.service_config import has_issuer
 
@@ -148,7 +151,7 @@ def _services_with_issuer(options: "PlatformOptions") -> list[str]:
     return [name for name, service in services.items() if has_issuer(service, options.environ.get(name, {}))]
 
 
-def _parse_settings(items: list[str], system: System) -> dict[str, dict[str, str]]:
+def parse_settings(items: list[str], system: System) -> dict[str, dict[str, str]]:
     """Parse the values of `--set` into settings by service, or raise `typer.BadParameter`."""
     settings: dict[str, dict[str, str]] = {}
     for item in items:
@@ -201,7 +204,7 @@ def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", plugi
     async def report_ready(ready: asyncio.Event) -> None:
         await ready.wait()
         try:
-            seeded = await _seed(platform, options, plugin)
+            seeded = await load_sample_data(platform, options, plugin, _print_progress)
         except DockyardError as error:
             seeded = False
             _print_progress(f"the platform is up, but seeding failed: {error}")
@@ -262,7 +265,7 @@ def _print_started(
 
 def _token_notes(options: "PlatformOptions") -> "Iterator[str]":
     """Yield the lines that tell the user how to get a token for the services."""
-    with_issuer = _services_with_issuer(options)
+    with_issuer = services_with_issuer(options)
     if len(with_issuer) < len(options.system.services):
         yield "Requests need the header `Authorization: Bearer $TOKEN`. Get one with: TOKEN=$(dockyard token NAME)"
     if with_issuer:

@@ -6,6 +6,7 @@ cost of their imports. The child is `python -m dockyard_cli.local.migrate`, with
 
 import asyncio
 import sys
+import traceback
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -67,41 +68,44 @@ def find_migrations(system: System, name: str) -> Path | None:
     return directory
 
 
-async def _migrate(task: _Task, name: str) -> None:
-    """Migrate one service's database, or exit with a one-line description of the failure."""
-    import traceback
+async def migrate_or_exit(system: System, name: str, url: str, home: str) -> bool:
+    """Import a service and migrate its database, or exit with a one-line description of the failure.
 
+    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty.
+    """
     from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
 
     try:
-        directory = find_migrations(task.system, name)
+        directory = find_migrations(system, name)
     except SystemFileError as error:
         sys.exit(str(error))
     except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
-        frames = traceback.extract_tb(error.__traceback__)
-        own = [frame for frame in frames if frame.filename.startswith(task.system.sources)] or frames
-        sys.exit(f"{name} cannot be imported: {_describe(error)} (in {own[-1].filename}, line {own[-1].lineno})")
+        sys.exit(f"{name} cannot be imported: {_describe(error, system)}")
     try:
         require_migrations(name, directory)
-        if await migrate(task.urls[name], directory):
-            print(MIGRATED_MARKER + name, flush=True)
+        return await migrate(url, directory)
     except Exception as error:  # noqa: BLE001  (so may its migrations)
-        if task.home and isinstance(error, SchemaMismatchError):
-            sys.exit(
-                f"{error}. To start again without data, delete {task.home}, or choose another directory with --home"
-            )
-        sys.exit(f"the schema of {name} could not be migrated: {_describe(error)}")
+        if home and isinstance(error, SchemaMismatchError):
+            sys.exit(f"{error}. To start again without data, delete {home}, or choose another directory with --home")
+        sys.exit(f"the schema of {name} could not be migrated: {_describe(error, system)}")
 
 
-def _describe(error: Exception) -> str:
-    return " ".join(f"{type(error).__name__}: {error}".split())
+def _describe(error: Exception, system: System) -> str:
+    """Describe an error in one line, which ends with the innermost place in the system's own code, if there is one."""
+    if isinstance(error, SyntaxError) and error.filename:
+        return f"{type(error).__name__}: {error.msg} (in {error.filename}, line {error.lineno})"
+    frames = traceback.extract_tb(error.__traceback__)
+    own = [frame for frame in frames if system.owns(frame.filename)]
+    place = f" (in {own[-1].filename}, line {own[-1].lineno})" if own else ""
+    return " ".join(f"{type(error).__name__}: {error}".split()) + place
 
 
 def _main() -> None:
     task = msgspec.json.decode(sys.stdin.buffer.read(), type=_Task)
     # Coordinators go first: only they can resolve the prepared transactions that lock their participants' tables.
     for name in (name for group in task.system.callers_first() for name in group if name in task.urls):
-        asyncio.run(_migrate(task, name))
+        if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home)):
+            print(MIGRATED_MARKER + name, flush=True)
 
 
 if __name__ == "__main__":

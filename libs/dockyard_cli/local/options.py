@@ -32,6 +32,9 @@ class PlatformOptions:
             service from an interpreter that has already imported the framework.
         provision_only: True to set up only servers and databases. The caller starts the services.
         migrate: False to leave the schemas of the databases as they are.
+        development: For `dockyard dev`: each service migrates its own database and records the files that it imports.
+            The startup does not wait for the services, and one that fails to start stays down until it is restarted.
+        excepted: The services that the user starts. They get a database, secrets and an address, but no process.
         environ: Extra environment variables by service.
         environ_once: Like `environ`, but only for the first start, not for restarts.
         disabled_safeguards: Safeguards to disable, by service, for the control group of an experiment. A value is a
@@ -53,6 +56,8 @@ class PlatformOptions:
     fast_restarts: bool = False
     provision_only: bool = False
     migrate: bool = True
+    development: bool = False
+    excepted: tuple[str, ...] = ()
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     environ_once: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     disabled_safeguards: Mapping[str, str] = field(default_factory=dict)
@@ -60,13 +65,13 @@ class PlatformOptions:
     system: System = field(default_factory=System.find)
 
     @classmethod
-    def from_environ(cls, environ: Mapping[str, str] = os.environ) -> "PlatformOptions":
+    def from_environ(cls, environ: Mapping[str, str] = os.environ, system: System | None = None) -> "PlatformOptions":
         """Return the options that `dockyard up` uses, with the servers and certificates that the environment names.
 
         Traces are stored in the data directory unless an OTLP collector is configured.
         """
         collector = next(filter(None, map(environ.get, OTLP_ENDPOINT_ENVS)), "")
-        system = System.find()
+        system = system or System.find()
         # The local receiver accepts only gRPC.
         protocol = {} if collector else {"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "grpc"}
         return cls(
@@ -80,7 +85,7 @@ class PlatformOptions:
 
     @property
     def service_names(self) -> tuple[str, ...]:
-        """The names of the services to run."""
+        """The names of the services to run, including the excepted ones."""
         return self.services or tuple(self.system.services)
 
     def with_settings(self, service: str, /, **settings: object) -> "PlatformOptions":

@@ -335,8 +335,12 @@ class LocalPlatform(TokenSource):
             )
         return pid
 
+    def start(self, name: str) -> None:
+        """Start a service that is stopped, without waiting until it is ready."""
+        self._send_request(name, should_run=True)
+
     def stop(self, name: str) -> None:
-        """Stop a service gracefully. It stays down until `restart` is called."""
+        """Stop a service gracefully. It stays down until `start` or `restart` is called."""
         self._send_request(name, should_run=False)
 
     def _send_request(

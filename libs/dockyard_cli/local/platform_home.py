@@ -63,6 +63,10 @@ class PlatformHomeDirectory:
     def log(self, name: str) -> Path:
         return self.logs / f"{name}.log"
 
+    def imports(self, service: str) -> Path:
+        """Return the file in which a service under `dockyard dev` lists the source files that it has imported."""
+        return self.path / f"{service}.imports"
+
     def create(self) -> None:
         """Create the data directory and its log directory if they do not exist.
 

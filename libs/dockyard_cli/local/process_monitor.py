@@ -54,6 +54,7 @@ class SupervisedProcessSpec:
         unresponsive_after_seconds: Time without a response after which the process is marked unresponsive.
         liveness_timeout_seconds: Time without a response after which the process is restarted.
         sleeps_when_idle: True if the process never wakes up while idle, so that inactivity does not indicate a hang.
+        retries_failed_start: False to leave a process that exits before it is ready down until the next request.
     """
 
     name: str
@@ -69,6 +70,7 @@ class SupervisedProcessSpec:
     unresponsive_after_seconds: float = UNRESPONSIVE_AFTER_SECONDS
     liveness_timeout_seconds: float = LIVENESS_TIMEOUT_SECONDS
     sleeps_when_idle: bool = False
+    retries_failed_start: bool = True
     restart_policy: RestartPolicy = field(default=RestartPolicy())
 
 
@@ -174,10 +176,13 @@ class RestartingProcessMonitor:
         if has_timed_out:
             exit_reason = f"killed, as it was not ready after {timeout_seconds:.0f} s"
         self._process = None
-        if self._should_run.is_set():
+        if not self._should_run.is_set():
+            self._set_phase("stopped", process=None, last_exit=exit_reason)
+        elif is_ready or self._spec.retries_failed_start:
             await self._back_off(exit_reason, started_at, code)
         else:
-            self._set_phase("stopped", process=None, last_exit=exit_reason)
+            self._should_run.clear()
+            self._set_phase("failed", process=None, last_exit=exit_reason)
 
     async def _back_off(self, exit_reason: str, started_at: float, code: int | None = None) -> None:
         """Record that the monitored child process exited, and sleep for the backoff delay before its restart.

@@ -199,18 +199,21 @@ def service_spec(
     disabled_safeguards: str = "",
     *,
     fork: bool = False,
+    development: bool = False,
 ) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
 
     `environ` is called at every start to get the environment variables. `processes` is the number of service processes
     that start concurrently, and scales the readiness timeout because they share the CPU. `disabled_safeguards` names
-    the safeguards to switch off; see `dockyard_cli.run_without_safeguards`. For `fork`, see `PlatformOptions`.
+    the safeguards to switch off; see `dockyard_cli.run_without_safeguards`. For `fork` and `development`, see
+    `PlatformOptions`.
     """
-    module = (
-        ["dockyard_cli.run_without_safeguards", service.package, disabled_safeguards]
-        if disabled_safeguards
-        else ["dockyard", service.package]
-    )
+    if disabled_safeguards:
+        module = ["dockyard_cli.run_without_safeguards", service.package, disabled_safeguards]
+    elif development:
+        module = ["dockyard_cli.development.run_service", str(home.path), service.name]
+    else:
+        module = ["dockyard", service.package]
     rolling_environ = {
         f"{service.env_prefix}REUSE_PORT": "true",
         f"{service.env_prefix}SHUTDOWN_DELAY_SECONDS": str(SHUTDOWN_DELAY_SECONDS),
@@ -247,6 +250,7 @@ def service_spec(
         stop_signals=((signal.SIGINT, SERVICE_STOP_TIMEOUT_SECONDS),),
         drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
         ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / PROCESSES_PER_READY_TIMEOUT),
+        retries_failed_start=not development,
         # The services spend seconds on imports. Polling more often would only compete with them for CPU.
         ready_poll_seconds=0.05,
     )

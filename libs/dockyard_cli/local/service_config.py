@@ -1,7 +1,7 @@
 """Ports, process names and environment variables for the services of a local instance."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from dockyard_cli.local.errors import HostEnvironmentError
@@ -62,14 +62,17 @@ def _with_ports(
     )
 
 
-def find_free_offset(system: System, start: int) -> int:
+def find_free_offset(system: System, start: int, ignored: Collection[str] = ()) -> int:
     """Return the first offset from `start` that, added to the services' default ports, gives only free ports.
+
+    The ports of the `ignored` services may be in use.
 
     Raises:
         HostEnvironmentError: If there is no such offset.
     """
     for offset in range(start, FREE_OFFSET_MAX, PORT_OFFSET_STEP):
-        if all(is_free(port) for service in system.services_at(offset).values() for port in service.ports):
+        services = [service for name, service in system.services_at(offset).items() if name not in ignored]
+        if all(is_free(port) for service in services for port in service.ports):
             return offset
     raise HostEnvironmentError(
         f"no port offset from {start} to {FREE_OFFSET_MAX} has all its ports free: stop unused instances or servers"

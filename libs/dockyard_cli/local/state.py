@@ -57,7 +57,8 @@ class RecordedProcessState:
     """State of one supervised process, as recorded in the state file.
 
     Attributes:
-        phase: "starting", "ready", "unresponsive", "restarting" or "stopped".
+        phase: "starting", "ready", "unresponsive", "restarting", "stopped", or "failed" if it could not start under
+            `dockyard dev`.
         since_unix_ms: Start time of the current process.
         serial: Sequence number of the last applied control request. See `dockyard_cli.local.control_requests`.
     """
@@ -85,6 +86,8 @@ class RecordedPlatformState:
     postgres_url: str = field(default="", repr=False)
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
     otlp_endpoint: str = ""
+    # The services that the user starts, each with its extra environment variables.
+    excepted: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
     # The managed servers and service processes, by name.
     running: dict[str, RecordedProcessState] = field(default_factory=dict)
 
@@ -93,7 +96,7 @@ class RecordedPlatformState:
 
     def stopped(self) -> "RecordedPlatformState":
         """Return a copy of the local platform's recorded state that marks it as "down", with no processes."""
-        return replace(self, phase="down", supervisor=None, running={})
+        return replace(self, phase="down", supervisor=None, excepted={}, running={})
 
 
 def load(home: PlatformHomeDirectory) -> RecordedPlatformState:

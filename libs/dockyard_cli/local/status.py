@@ -204,6 +204,8 @@ def _process_problems(item: ProcessStatusReport) -> Iterator[str]:
         )
     elif item.phase in ("exited", "restarting"):
         yield f"{item.name} exited{f' ({item.last_exit})' if item.last_exit else ''} and is restarting: {hint}"
+    elif item.phase == "failed":
+        yield f"{item.name} failed to start ({item.last_exit}): {hint}"
     elif item.phase == "starting":
         yield f"{item.name} is starting and not ready yet: {hint}"
     yield from _lag_problems(item, hint)

@@ -88,7 +88,8 @@ class Supervisor:
         self._reservations = PortReservations()
         self._request_pending = asyncio.Event()
         self._monitors: dict[str, RestartingProcessMonitor] = {}
-        self._names = process_names(options.service_names, options.replicas)
+        self._managed = [name for name in options.service_names if name not in options.excepted]
+        self._names = process_names(self._managed, options.replicas)
         self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
         self._environ_once = {name: dict(options.environ_once.get(name, {})) for name in self._names}
         self._state = RecordedPlatformState()
@@ -157,7 +158,8 @@ class Supervisor:
         secrets = with_secrets(replace(persistent, replica_ports={}), (), self._system.load_plugin())
         for name in services:
             check_no_overrides(service_environ(name, self._system, "", "", "", secrets), os.environ)
-        reserve_ports(services, self._reservations)
+        # An excepted service may already be running.
+        reserve_ports({name: services[name] for name in self._managed}, self._reservations)
         logfiles.rotate(self._home.logs)
         self._update_state(
             replace(
@@ -167,6 +169,7 @@ class Supervisor:
                 phase="starting",
                 supervisor=identify_process(os.getpid()),
                 otlp_endpoint=self._options.otlp_endpoint,
+                excepted={name: dict(self._options.environ.get(name, {})) for name in self._options.excepted},
                 running={},
             )
         )
@@ -192,7 +195,9 @@ class Supervisor:
         if self._options.port_offset is not None:
             return self._options.port_offset
         previous = self._state.persistent.port_offset
-        return previous if self._system.has_fixed_ports else find_free_offset(self._system, previous)
+        if self._system.has_fixed_ports:
+            return previous
+        return find_free_offset(self._system, previous, ignored=self._options.excepted)
 
     async def _start_servers(self, group: asyncio.TaskGroup) -> None:
         """Start PostgreSQL, Redis and the trace receiver, unless they are external, and wait until they are ready."""
@@ -235,15 +240,15 @@ class Supervisor:
             for name in names
         ]
         urls = await provision_databases(self._state.postgres_url, specs)
-        if self._options.migrate:
+        if self._options.migrate and not self._options.development:
             await migrate_all(self._system, urls, self._report, None if self._options.postgres_url else self._home.path)
         self._update_state(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
-        """Start all service processes concurrently, and wait until they are ready."""
+        """Start all service processes concurrently, and wait until they are ready, except in development."""
         persistent = self._state.persistent
         all_processes = with_replicas(self._system.services_at(persistent.port_offset), persistent.replica_ports)
-        self._report("starting " + ", ".join(self._names))
+        self._report("starting " + (", ".join(self._names) or "no service"))
         monitors = [
             self._start_monitor(
                 group,
@@ -255,12 +260,16 @@ class Supervisor:
                     len(self._names),
                     self._options.disabled_safeguards.get(service_name(name), ""),
                     fork=self._options.fast_restarts,
+                    development=self._options.development,
                 ),
             )
             for name in self._names
         ]
         for monitor in monitors:
-            await monitor.wait_first_ready()
+            if self._options.development:
+                self._on_change(monitor.name, RecordedProcessState("starting"))
+            else:
+                await monitor.wait_first_ready()
 
     def _next_environ(self, name: str) -> dict[str, str]:
         """Return the environment for the next start of a service process, and clear its one-time variables."""

@@ -116,7 +116,7 @@ from pathlib import Path
 from dockyard_cli.local.os_user import server_user
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 user = server_user() if {as_server_user} else None
-argv = ["/bin/sh", "-c", "echo ready; while :; do sleep 3600; done"]
+argv = ["/bin/sh", "-c", "echo ready; exec sleep 3600"]
 log = Path({str(tmp_path / "log")!r})
 child = start_child(ChildProcessCommand(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, user=user))
 print(child.pid, flush=True)

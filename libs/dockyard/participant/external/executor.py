@@ -153,7 +153,7 @@ class ExternalExecutor:
     async def _call_function(self, call: UnfinishedCall, deadline_at: float) -> Any:
         assert call.kind is not None, "a waiting command has no call"
         command, function = call.command, self._functions.get(call.kind).function
-        timeout_seconds = self._functions.timeout_seconds
+        timeout_seconds = self._functions.timeout_seconds + self._context.settings.breakpoint_seconds
         deadline_at = min(deadline_at, self._context.clock.monotonic() + timeout_seconds)
         argument = decode_argument(command, call.kind, call.argument)
         self._calls_in_flight += 1

@@ -1,0 +1,149 @@
+"""The `dockyard dev` and `env` commands: the development loop, and the settings of a service that the user starts."""
+
+import re
+import shlex
+import signal
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dockyard.errors import InvalidRequestError, UnavailableError
+from dockyard_cli.api_client import find_platform
+from dockyard_cli.commands.platform import (
+    PortOffsetOption,
+    SeedOption,
+    SettingsOption,
+    load_sample_data,
+    parse_settings,
+    services_with_issuer,
+)
+from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result, print_stderr
+from dockyard_cli.plugins import Plugin
+from dockyard_cli.system import System
+
+if TYPE_CHECKING:
+    from dockyard_cli.local.options import PlatformOptions
+
+# How long a service may stay at a breakpoint.
+BREAKPOINT_SECONDS = 3600
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(dev)
+    app.command()(env)
+
+
+def dev(
+    home: HomeOption,
+    excepted: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--except",
+            metavar="SERVICE",
+            help="Leave a service for you to start under a debugger, and extend all services' timeouts by an hour. "
+            "May be repeated. See `dockyard env`.",
+        ),
+    ] = None,
+    port_offset: PortOffsetOption = None,
+    settings: SettingsOption = None,
+    seed: SeedOption = True,
+    as_json: JsonOption = False,
+) -> None:
+    """Run the platform with merged logs, and restart a service when its files change.
+
+    Applies new migrations, and restarts everything when dockyard.toml changes. A service that cannot start shows its
+    error and waits for the next save. Runs until you press Ctrl-C or run `dockyard down`. With --json, prints one JSON
+    object per log line.
+    """
+    from dockyard.runtime.clock import SystemClock
+    from dockyard_cli.development.output import MergedOutput
+    from dockyard_cli.development.session import DevelopmentSession
+    from dockyard_cli.local.platform import LocalPlatform
+
+    platform = LocalPlatform.open(home)
+    output = MergedOutput(platform.home, SystemClock(), as_json=as_json)
+    # SIGHUP means that the terminal was closed.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    system: System | None = System.find()
+    with suppress(KeyboardInterrupt):
+        while system is not None:
+            options = replace(_build_options(system, excepted or [], settings or []), port_offset=port_offset)
+            plugin = system.load_plugin() if seed else Plugin()
+            load = partial(load_sample_data, platform, options, plugin, output.report)
+            system = DevelopmentSession(platform, options, output, load).run()
+
+
+def _build_options(system: System, excepted: Sequence[str], settings: list[str]) -> "PlatformOptions":
+    from dockyard_cli.local.options import PlatformOptions
+
+    _check_services(excepted, system)
+    options = replace(
+        PlatformOptions.from_environ(system=system), development=True, excepted=(*dict.fromkeys(excepted),)
+    )
+    overrides = parse_settings(settings, system)
+    defaults = {"breakpoint_seconds": str(BREAKPOINT_SECONDS)} if excepted else {}
+    for name in system.services:
+        options = options.with_settings(name, **defaults | overrides.get(name, {}))
+    if excepted and (with_issuer := services_with_issuer(options)):
+        raise InvalidRequestError(
+            f"--except works only with development tokens: remove the setting auth_issuer of {', '.join(with_issuer)}"
+        )
+    return options
+
+
+def _check_services(names: Iterable[str], system: System) -> None:
+    if unknown := {*names} - system.services.keys():
+        raise InvalidRequestError(
+            f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(system.services)}"
+        )
+
+
+def env(
+    home: HomeOption,
+    service: Annotated[str, typer.Argument(help="Name of the service.")],
+    dotenv: Annotated[bool, typer.Option("--dotenv", help="Print a .env file for an IDE.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Print the environment variables with which to start a service yourself.
+
+    First run `dockyard dev --except SERVICE`. By default, prints shell commands for `eval`. The output contains the
+    service's local passwords, and stays valid across restarts until dockyard.toml or the ports change.
+    """
+    from dockyard_cli.local.platform import LocalPlatform
+    from dockyard_cli.local.service_config import process_environ
+
+    if dotenv and as_json:
+        raise typer.BadParameter("pass only one of --dotenv and --json")
+    platform = find_platform(home)
+    if not isinstance(platform, LocalPlatform):
+        raise InvalidRequestError("only a local instance has settings to print: pass its data directory in --home")
+    state = platform.state
+    if state.system is None or state.phase != "up":
+        raise UnavailableError(f"the platform is {state.phase}: try again when it is up", code="not-up")
+    _check_services([service], state.system)
+    if service not in state.excepted:
+        print_stderr(f"the platform runs {service} itself: to start it yourself, run `dockyard dev --except {service}`")
+    variables = {
+        **state.system.services[service].environ,
+        **process_environ(service, state, state.excepted.get(service)),
+    }
+    if as_json:
+        print_result(variables, as_json, lambda: "")
+        return
+    for name, value in variables.items():
+        print_line(f"{name}={quote_for_dotenv(value)}" if dotenv else f"export {name}={shlex.quote(value)}")
+
+
+def quote_for_dotenv(value: str) -> str:
+    """Quote a value for a .env file, on one line.
+
+    Single quotes are preferred, because VS Code does not decode the escaped double quotes that JSON would need.
+    """
+    if not re.search(r"['\\\n]", value):
+        return f"'{value}'"
+    return '"' + value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'

@@ -1,0 +1,1 @@
+"""The development loop of `dockyard dev`. See docs/how-to/develop-and-debug.md."""

@@ -1,0 +1,64 @@
+"""The output of `dockyard dev`: the services' log lines and its own messages, as labelled text or as JSON lines."""
+
+import json
+from collections.abc import Iterable, Mapping
+from itertools import cycle
+
+from rich.console import Console
+from rich.text import Text
+
+from dockyard.runtime.clock import Clock
+from dockyard_cli.commands.logs import format_log_line
+from dockyard_cli.local.logfiles import LogFollower, merge_by_time
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.options_and_output import print_line
+
+# The label of the command's own messages.
+OWN_LABEL = "dockyard"
+# Red and yellow are left for errors and warnings.
+COLOURS = ("cyan", "green", "magenta", "blue", "bright_cyan", "bright_green", "bright_magenta", "bright_blue")
+LEVEL_STYLES = {" WARNING ": "yellow", " ERROR ": "red", " CRITICAL ": "red"}
+TIME_LENGTH = len("12:00:01.123")
+
+
+class MergedOutput:
+    """A printer of several services' logs, with one colour per service on a terminal, unless NO_COLOR is set."""
+
+    def __init__(self, home: PlatformHomeDirectory, clock: Clock, *, as_json: bool) -> None:
+        self._home = home
+        self._clock = clock
+        self._as_json = as_json
+        self._console = Console(highlight=False, soft_wrap=True)
+        self._followers: dict[str, LogFollower] = {}
+        self._styles = {OWN_LABEL: "bold"}
+        self._colours = cycle(COLOURS)
+
+    def follow(self, services: Iterable[str]) -> None:
+        """Include the log lines that these services write from now on."""
+        for name in services:
+            if name not in self._followers:
+                self._home.log(name).touch()
+                self._followers[name] = LogFollower(self._home.log(name))
+                self._styles[name] = next(self._colours)
+
+    def print_new_lines(self) -> None:
+        """Print the lines that the services have logged since the previous call."""
+        for name, line in merge_by_time({name: log.read_new_lines() for name, log in self._followers.items()}):
+            self._print(name, line)
+
+    def report(self, message: str, level: str = "INFO", fields: Mapping[str, object] | None = None) -> None:
+        """Print one of the command's own messages. `fields` repeat its facts for programs, so only JSON has them."""
+        self.print_new_lines()
+        now = self._clock.now().isoformat(timespec="milliseconds")
+        line = {"ts": now, "level": level, "service": OWN_LABEL, "message": message}
+        self._print(OWN_LABEL, json.dumps({**line, **fields} if fields and self._as_json else line))
+
+    def _print(self, name: str, line: str) -> None:
+        if self._as_json:
+            print_line(format_log_line(line, as_json=True, log=name))
+            return
+        text = format_log_line(line, as_json=False)
+        style = next((style for level, style in LEVEL_STYLES.items() if text.startswith(level, TIME_LENGTH)), "")
+        label = (f"{name:<{max(map(len, self._styles))}} | ", self._styles[name])
+        for part in text.split("\n"):
+            self._console.print(Text.assemble(label, (part, style)))
