@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.architecture.source_files import ROOT
 from tests.waiting import eventually
@@ -102,6 +103,7 @@ def add_a_participant(project: Project) -> None:
     (generate,), (format_code, restart, request), (trace, test), _ = read_commands(HOW_TO)
     printed = project.run(generate)
     assert read_blocks(HOW_TO, "text")[0] in printed
+    check_deployment_files(project.directory, "loyalty")
     project.add_step(printed)
     project.run(format_code)
     # The system that is still running cannot load the new service, and must say so.
@@ -119,9 +121,14 @@ def add_a_participant(project: Project) -> None:
     project.run("make down")
     project.run(test)
     project.run("pytest tests/test_bookings.py -k confirmed_or_rejected")
-    assert "\n  loyalty:\n" in (project.directory / "docker-compose.yml").read_text()
-    manifests = "".join(path.read_text() for path in project.directory.glob("k8s/base/**/*.yaml"))
-    assert re.search(r"^kind: Deployment\nmetadata:\n  name: loyalty$", manifests, re.MULTILINE)
+
+
+def check_deployment_files(directory: Path, service: str) -> None:
+    assert service in yaml.safe_load((directory / "docker-compose.yml").read_text())["services"]
+    base = directory / "k8s/base"
+    resources = yaml.safe_load((base / "kustomization.yaml").read_text())["resources"]
+    objects = [item for name in resources for item in yaml.safe_load_all((base / name).read_text())]
+    assert {"Deployment", "Service"} <= {item["kind"] for item in objects if item["metadata"]["name"] == service}
 
 
 def add_a_coordinator_and_grpc(project: Project) -> None:

@@ -130,7 +130,9 @@ def _digest(content: bytes) -> str:
 
 def list_constraints() -> str:
     """Return a constraints file that pins all dependencies of the framework to the installed versions."""
-    pins, seen, pending = set(), set(), {(DISTRIBUTION, extra) for extra in ("", "cli", "testing")}
+    pins: set[str] = set()
+    seen: set[tuple[str, str]] = set()
+    pending = {(DISTRIBUTION, extra) for extra in ("", "cli", "testing")}
     while pending := pending - seen:
         name, extra = current = pending.pop()
         seen.add(current)
