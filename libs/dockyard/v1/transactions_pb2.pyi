@@ -36,6 +36,7 @@ class Transaction(_message.Message):
     AGE_SECONDS_FIELD_NUMBER: _builtins.int
     SKIPPABLE_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
     """The saga's ID: "<transaction ID>[/suffix]"."""
     kind: _builtins.str
@@ -49,6 +50,8 @@ class Transaction(_message.Message):
     age_seconds: _builtins.float
     step: _builtins.str
     """The current step. Empty if no coordinator tracks the transaction's steps."""
+    version: _builtins.int
+    """The version of the saga on which the transaction runs. 0 if it has no saga."""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -73,10 +76,11 @@ class Transaction(_message.Message):
         age_seconds: _builtins.float = ...,
         skippable: _abc.Iterable[_builtins.str] | None = ...,
         step: _builtins.str = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_seconds", b"age_seconds", "kind", b"kind", "phase", b"phase", "reason", b"reason", "since", b"since", "skippable", b"skippable", "started_at", b"started_at", "status", b"status", "step", b"step", "transaction_id", b"transaction_id", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_seconds", b"age_seconds", "kind", b"kind", "phase", b"phase", "reason", b"reason", "since", b"since", "skippable", b"skippable", "started_at", b"started_at", "status", b"status", "step", b"step", "transaction_id", b"transaction_id", "version", b"version", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -227,7 +227,8 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable"
     for tx in transactions:
         idle, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]
-        table.add_row(tx["transaction_id"], tx["kind"], tx["status"], idle, blocker, steps)
+        kind = f"{tx['kind']} v{tx['version']}" if tx["version"] else tx["kind"]
+        table.add_row(tx["transaction_id"], kind, tx["status"], idle, blocker, steps)
     return table
 
 

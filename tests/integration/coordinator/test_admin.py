@@ -54,12 +54,19 @@ async def test_parked_reason_is_available_to_the_services_own_queries(trips: Tri
     assert reasons == ["step undo-send-voucher failed 2 times: internal: the server failed", None]
 
 
-@pytest.mark.parametrize("change", ["UPDATE sagas SET version = 2", "UPDATE saga_log SET entry = '{}'"])
-async def test_saga_of_a_newer_release_is_unlisted_and_unavailable(
-    trips: Trips, hotels: FakeParticipant, change: str
-) -> None:
+async def test_saga_of_an_undeclared_version_is_listed_but_unavailable(trips: Trips, hotels: FakeParticipant) -> None:
     trip_id = await trips.park_compensating(hotels)
-    await trips.query(change)
+    await trips.query("UPDATE sagas SET version = 2")
+
+    (listed,) = (await trips.get())["transactions"]
+    assert (listed["transaction_id"], listed["status"], listed["version"]) == (trip_id, "parked", 2)
+    assert listed["waits_for"] == "a replica that declares version 2 of book-trip"
+    assert await trips.act("retry", trip_id) == "history-unreadable"
+
+
+async def test_saga_with_an_unreadable_log_is_unlisted_and_unavailable(trips: Trips, hotels: FakeParticipant) -> None:
+    trip_id = await trips.park_compensating(hotels)
+    await trips.query("UPDATE saga_log SET entry = '{}'")
 
     assert (await trips.get())["transactions"] == []
     assert await trips.act("retry", trip_id) == "history-unreadable"

@@ -86,7 +86,7 @@ class TransactionAdmin:
         self._source = source
 
     async def list_transactions(self, state: str, page_size: int, page_token: str) -> TransactionPage:
-        """Return a page of unfinished transactions in id order, omitting sagas that this replica cannot read."""
+        """Return a page of unfinished transactions in id order, omitting sagas whose log this replica cannot read."""
         if state not in STATE_FILTERS:
             raise InvalidRequestError(f"state must be empty or one of {', '.join(STATE_FILTERS[1:])}, not {state!r}")
         after, limit = _decode_cursor(page_token, "transactions", state), page_size + 1
@@ -95,7 +95,7 @@ class TransactionAdmin:
         others = await self._source.list_unfinished(state, after, limit) if self._source else ()
         ids = sorted({*rows.column(), *(other.transaction_id for other in others)})
         page = ids[:page_size]
-        summaries = [*others, *map(views.summarise, await self._load_readable(page))]
+        summaries = [*others, *map(self._summarise, (await self._runtime.log.load(page)).values())]
         by_id = {summary.transaction_id: self._with_age(summary) for summary in summaries}
         next_token = encode_page_token(page[-1] if len(ids) > page_size else "", "transactions", state)
         return TransactionPage([by_id[key] for key in page if key in by_id], next_token)
@@ -225,6 +225,10 @@ class TransactionAdmin:
             if (stored := by_id.get(saga_id))
             and (saga := self._runtime.sagas.get((stored.instance.saga, stored.instance.version)))
         ]
+
+    def _summarise(self, stored: StoredSaga) -> TransactionSummary:
+        saga = self._runtime.sagas.get((stored.instance.saga, stored.instance.version))
+        return views.summarise(SagaTarget.of(saga, stored)) if saga else views.summarise_undeclared(stored)
 
     async def _get_summary(self, transaction_id: str) -> TransactionSummary:
         target = await self._load_target(transaction_id)

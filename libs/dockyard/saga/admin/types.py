@@ -29,6 +29,7 @@ class TransactionSummary:
         age_seconds: The time since its last progress. The framework computes it.
         skippable: The steps that an operator may skip with evidence, starting with the stuck one.
         step: The current step of a saga.
+        version: The version of the saga on which the transaction runs, or 0 if it has no saga.
     """
 
     transaction_id: str
@@ -42,6 +43,7 @@ class TransactionSummary:
     age_seconds: float = 0.0
     skippable: tuple[str, ...] = ()
     step: str = ""
+    version: int = 0
 
 
 class OperatorActionType(StrEnum):

@@ -3,12 +3,14 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
+from typing import cast
 
 from dockyard.saga import timeline
 from dockyard.saga.admin.rules import SagaTarget
 from dockyard.saga.admin.trails import TrailOrError, to_entries, to_holds
 from dockyard.saga.admin.types import Timeline, TimelineEntry, TimelineEntryKind, TransactionStatus, TransactionSummary
 from dockyard.saga.calls import RemoteCall
+from dockyard.saga.log import StoredSaga
 from dockyard.saga.run import transaction_id_of
 from dockyard.saga.state_machine import SagaPhase, current_step
 from dockyard.telemetry.tracing import parse_trace_id
@@ -37,6 +39,22 @@ def summarise(target: SagaTarget) -> TransactionSummary:
         since=timeline.last_progress_at(records) if records else instance.started_at,
         skippable=target.skippable,
         step=current_step(target.saga.plan, state),
+        version=instance.version,
+    )
+
+
+def summarise_undeclared(stored: StoredSaga) -> TransactionSummary:
+    """Return the summary of a saga whose version this replica does not declare, and therefore cannot run."""
+    instance, records = stored.instance, stored.records
+    return TransactionSummary(
+        transaction_id=instance.saga_id,
+        kind=instance.saga,
+        status=cast(TransactionStatus, stored.status),
+        phase="unknown-version",
+        waits_for=f"a replica that declares version {instance.version} of {instance.saga}",
+        started_at=instance.started_at,
+        since=timeline.last_progress_at(records) if records else instance.started_at,
+        version=instance.version,
     )
 
 
