@@ -256,6 +256,10 @@ test-example: $(STAMP) wheel ## Install the wheel into an empty environment, and
 	DOCKYARD_EXAMPLE_VENV=$(CURDIR)/$(EXAMPLE) $(BIN)/python -m pytest --capture=no \
 	  tests/examples/wheel_checks.py tests/examples/generator_checks.py $(ARGS)
 
+.PHONY: test-tutorial
+test-tutorial: $(STAMP) ## Follow the tutorial in an empty directory, from the installation to the last command
+	$(BIN)/python -m pytest tests/examples/tutorial_checks.py $(ARGS)
+
 .PHONY: images
 images: ## Build the service image and the CLI image
 	deploy/images

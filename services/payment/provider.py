@@ -40,6 +40,7 @@ class ProviderFailureKind(Enum):
     IN_DOUBT = auto()
 
 
+# --8<-- [start:classification]
 # The first table that matches decides.
 CLASS_BY_CODE: Mapping[tuple[int, str], ProviderFailureKind] = {
     # From the Idempotency-Key draft: the first request is still in progress, or the key was used for another request.
@@ -53,6 +54,7 @@ CLASS_BY_STATUS: Mapping[int, ProviderFailureKind] = {
     **dict.fromkeys((401, 407, 408, 425, 429, 503), ProviderFailureKind.UNAVAILABLE),
 }
 CLASS_BY_STATUS_RANGE: Mapping[int, ProviderFailureKind] = {4: ProviderFailureKind.REJECTED}
+# --8<-- [end:classification]
 
 # The breaker counts customers, not calls: a faulty card fails one customer, an outage fails all.
 BREAKER_CONFIG = BreakerConfig(calls_min=10)

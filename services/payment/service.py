@@ -41,6 +41,7 @@ service = Service(
 )
 
 
+# --8<-- [start:provider]
 @service.resource
 async def provider(context: ServiceContext) -> AsyncIterator[PaymentProvider]:
     settings = service.settings
@@ -51,6 +52,7 @@ async def provider(context: ServiceContext) -> AsyncIterator[PaymentProvider]:
     client = PaymentProvider(context.peer_address("psp"), settings.psp_api_key, timeout_seconds, policy)
     async with aclosing(client):
         yield client
+    # --8<-- [end:provider]
 
 
 @service.resource

@@ -17,6 +17,7 @@ from typer.core import TyperGroup
 
 from dockyard_cli.cli import create_app
 from tests.architecture.source_files import ROOT, modules
+from tests.examples import tutorial_checks
 
 PAGES = ["README.md", *sorted(str(path.relative_to(ROOT)) for path in (ROOT / "docs").rglob("*.md"))]
 # The blocks that a test runs or compares, by page and language. The test's file must name the page.
@@ -29,6 +30,7 @@ TESTED_BLOCKS = {
     ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
     ("docs/postgresql.md", "sql"): "tests/docs/test_examples.py",
     ("docs/walkthrough.md", "text"): "tests/e2e/test_readme.py",
+    **{(f"docs/tutorial/{page}", "text"): "tests/examples/tutorial_checks.py" for page in tutorial_checks.PAGES},
 }
 # tests/integration/test_framework_guide.py runs this example, which has no file.
 RUN_EXAMPLE = ("docs/framework.md", "trips/main.py")

@@ -1,0 +1,60 @@
+"""A replacement for the travel example's `trips/saga.py`, in which version 2 of the saga adds a step."""
+
+from typing import Annotated, Literal
+
+from pydantic import BaseModel, Field
+
+from contracts import RESERVE_ROOMS, RESERVE_SEATS, TRIPS, RoomRequest, SeatRequest, TripBooked
+from dockyard import Saga, SagaRun, Transaction
+from dockyard.http import RequestBody
+from dockyard.validation import identifier
+from trips.domain import Rejected, Trip
+
+Name = Annotated[str, identifier(64)]
+
+
+class TripRequest(RequestBody):
+    hotel_id: Name
+    flight_id: Name
+    people: int = Field(ge=1, le=10)
+    budget: int = Field(ge=0)
+    protocol: Literal["saga", "tcc"] = "saga"
+
+
+# --8<-- [start:versions]
+class Quote(BaseModel):
+    price: int
+
+
+async def quote_insurance(tx: Transaction, run: SagaRun[TripRequest]) -> Quote:
+    return Quote(price=20 * run.input.people)
+
+
+def declare_booking(version: int) -> Saga[TripRequest]:
+    saga = Saga("book-trip", input=TripRequest, version=version)
+
+    with saga.parallel():
+        rooms = saga.step(RESERVE_ROOMS, lambda run: RoomRequest(hotel_id=run.input.hotel_id, rooms=run.input.people))
+        seats = saga.step(RESERVE_SEATS, lambda run: SeatRequest(flight_id=run.input.flight_id, seats=run.input.people))
+
+    # The new step. A quote has no effect that could be compensated.
+    insurance = saga.local(compensate=False)(quote_insurance) if version >= 2 else None
+
+    @saga.pivot
+    async def book(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+        trip = await tx.load(Trip, run.id)
+        trip.book(price=run[rooms].price + run[seats].price + (run[insurance].price if insurance else 0))
+        tx.publish(TRIPS, TripBooked(trip_id=trip.id), key=trip.id)
+
+    @saga.on_failure
+    async def reject(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+        trip = await tx.load(Trip, run.id)
+        trip.record(Rejected(run.failure.code))
+
+    return saga
+
+
+booking, old_booking = declare_booking(2), declare_booking(1)
+tcc_booking = booking.as_tcc()
+ALL_VERSIONS = [booking, tcc_booking, old_booking, old_booking.as_tcc()]
+# --8<-- [end:versions]

@@ -1,0 +1,176 @@
+"""Tests of the code that the how-to guides include, and of the commands that they name."""
+
+import json
+import re
+import runpy
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from typing import Annotated, Any
+
+import pytest
+from fastapi import FastAPI, Header, Response
+from typer.main import get_command
+
+from dockyard import RejectedError, Service
+from dockyard.db import migrate
+from dockyard.participant.barrier import Operation
+from dockyard.testing.running_system import RunningSystem, run_system
+from dockyard_cli.cli import create_app
+from dockyard_cli.system import System
+from examples.how_to import outside_api, published_events, stored_events
+from tests.architecture.source_files import ROOT
+from tests.conftest import DatabaseFactory
+from tests.examples.travel_copy import TRAVEL, copy_travel
+from tests.integration.edge.servers import serve_http
+from tests.postgres_servers import server_directory
+from tests.redis_namespace import NAMESPACE
+from tests.running_service import rows, run_service
+from tests.waiting import until
+
+GUIDES = ROOT / "docs/how-to"
+TRIP = {"hotel_id": "ritz", "flight_id": "LH400", "people": 2, "budget": 1000}
+
+
+async def framework_database(make_database: DatabaseFactory) -> str:
+    url = await make_database("guide")
+    await migrate(url)
+    return url
+
+
+def list_transactions(system: RunningSystem, *options: str) -> str:
+    command = [sys.executable, "-m", "dockyard_cli", "tx", "list", "--home", str(system.platform.home.path), *options]
+    return subprocess.check_output(command, text=True)
+
+
+@pytest.mark.sweep
+def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
+    with server_directory() as directory:
+        travel = copy_travel(directory)
+        saga, main = travel / "trips/saga.py", travel / "trips/main.py"
+        # The saga must wait for the stopped participant, however slow the restarts are.
+        saga.write_text(saga.read_text().replace("input=TripRequest", "input=TripRequest, outage_wait_seconds=600"))
+        with run_system(System.load(travel / "dockyard.toml")) as system:
+            trips = system.http("trips")
+            system.http("hotels", scopes=["staff:hotels"]).put("/hotels/ritz", json={"price": 100, "rooms": 9})
+            system.http("flights", scopes=["staff:flights"]).put("/flights/LH400", json={"price": 200, "seats": 9})
+            system.stop("flights")
+            old_id = trips.post("/trips", json=TRIP).json()["id"]
+
+            # The mistake that the guide warns of: version 2 is deployed without version 1.
+            shutil.copy(ROOT / "examples/how_to/saga_versions.py", saga)
+            system.restart("trips")
+            system.restart("flights")
+            assert "book-trip v1" in list_transactions(system)
+            (stranded,) = json.loads(list_transactions(system, "--json"))["transactions"]
+            assert f"`{stranded['waits_for']}`" in (GUIDES / "add-a-saga-step.md").read_text()
+
+            code = main.read_text().replace("coordinator(booking, tcc_booking)", "coordinator(*ALL_VERSIONS)")
+            main.write_text(code.replace("from trips.saga import ", "from trips.saga import ALL_VERSIONS, "))
+            system.restart("trips")
+            new_ids = [trips.post("/trips", json=TRIP | {"protocol": name}).json()["id"] for name in ("saga", "tcc")]
+            system.audit()
+
+            assert [trips.get(f"/trips/{trip_id}").json()["price"] for trip_id in (old_id, *new_ids)] == [600, 640, 640]
+
+
+async def test_an_old_stored_event_is_upcast(make_database: DatabaseFactory) -> None:
+    old, service = runpy.run_path(str(TRAVEL / "trips/domain.py")), Service("trips")
+    repository = service.repository(stored_events.Trip)
+    async with run_service(service, await framework_database(make_database)):
+        async with service.transaction() as tx:
+            old_trip = old["Trip"]("trip_1")
+            old_trip.record(old["Booked"](600))
+            tx.add(old_trip)
+
+        trip = await repository.get("trip_1")
+
+    assert (trip.price_cents, trip.currency) == (60_000, "EUR")
+
+
+async def test_a_subscriber_handles_old_and_new_events(make_database: DatabaseFactory, clean_redis: str) -> None:
+    old, new = runpy.run_path(str(TRAVEL / "contracts.py")), published_events
+    trips_url, flights_url = await framework_database(make_database), await framework_database(make_database)
+    await rows(flights_url, "CREATE TABLE tickets (trip_id text, language text)")
+    redis: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "background_tasks": True}
+
+    async def has_all_tickets() -> bool:
+        return await rows(flights_url, "SELECT * FROM tickets ORDER BY 1") == [("a", "en"), ("b", "de"), ("c", "fr")]
+
+    old_publisher, new_publisher = Service("trips"), Service("trips")
+    old_publisher.publishes(old["TRIPS"])
+    new_publisher.publishes(new.TRIPS)
+    async with run_service(old_publisher, trips_url, **redis), old_publisher.transaction() as tx:
+        tx.publish(old["TRIPS"], old["TripBooked"](trip_id="a"), key="a")
+    async with run_service(new_publisher, trips_url, **redis), run_service(new.service, flights_url, **redis):
+        async with new_publisher.transaction() as tx:
+            tx.publish(new.TRIPS, new.TripBooked(trip_id="b", language="de"), key="b")
+            tx.publish(new.TRIPS, new.TripBookedV2(trip_id="c", languages=["fr"]), key="c")
+        await until(has_all_tickets)
+
+
+def test_an_old_subscriber_ignores_a_new_field() -> None:
+    old, new = runpy.run_path(str(TRAVEL / "contracts.py")), published_events
+    data = new.TRIPS.codec(new.TripBooked).encode(new.TripBooked(trip_id="a", language="de"))
+    assert old["TRIPS"].codec(old["TripBooked"]).decode(data).trip_id == "a"
+
+
+class Consulate:
+    """An outside API that grants a visa once for each idempotency key, and then fails to send its first response."""
+
+    def __init__(self) -> None:
+        self.numbers: dict[str, int] = {}
+        self.withdrawn: list[int] = []
+        self.app = FastAPI()
+        self.app.post("/visas")(self.apply)
+        self.app.put("/visas/{number}/withdrawal")(self.withdraw)
+
+    async def apply(
+        self,
+        body: outside_api.VisaRequest,
+        idempotency_key: Annotated[str, Header()],
+        x_api_key: Annotated[str, Header()],
+    ) -> Response:
+        assert x_api_key == "secret"
+        if body.passport == "expired":
+            return Response(status_code=422)
+        if idempotency_key not in self.numbers:
+            self.numbers[idempotency_key] = len(self.numbers) + 1
+            return Response(status_code=502)
+        return Response(json.dumps({"number": self.numbers[idempotency_key]}))
+
+    async def withdraw(self, number: int) -> None:
+        self.withdrawn.append(number)
+
+
+async def test_an_outside_api_takes_effect_once_and_is_compensated(make_database: DatabaseFactory) -> None:
+    consulate, action, url = Consulate(), outside_api.APPLY_FOR_VISA, await framework_database(make_database)
+    async with serve_http(consulate.app) as client:
+        peers = {"consulate": str(client.base_url)}
+        async with run_service(outside_api.service, url, peers=peers, consulate_api_key="secret") as visas:
+            granted, refused = visas.context.ids.new("trip"), visas.context.ids.new("trip")
+
+            visa = await visas.execute(action, granted, outside_api.VisaRequest(passport="X1"))
+            await visas.execute(action, granted, operation=Operation.UNDO)
+            with pytest.raises(RejectedError, match="refused the visa"):
+                await visas.execute(action, refused, outside_api.VisaRequest(passport="expired"))
+
+    assert (visa.number, len(consulate.numbers), consulate.withdrawn) == (1, 1, [1])
+
+
+def commands_in_guides() -> Iterator[str]:
+    for page in [*GUIDES.glob("*.md"), *(ROOT / "docs/tutorial").glob("*.md")]:
+        yield from re.findall(r"`dockyard ([^`]+)`", page.read_text())
+
+
+def test_the_commands_in_the_guides_exist_with_their_options() -> None:
+    root = get_command(create_app())
+    for line in commands_in_guides():
+        command: Any = root
+        words = shlex.split(line)
+        while words and hasattr(command, "commands"):
+            command = command.commands[words.pop(0)]
+        known = {"--help", *(option for parameter in command.params for option in parameter.opts)}
+        assert {word for word in words if word.startswith("--")} <= known, line
