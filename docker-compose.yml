@@ -79,7 +79,8 @@ x-healthy: &healthy
   interval: 10s
   timeout: 5s
   retries: 3
-  start_period: 30s
+  # The first successful check ends this period, so it only matters on a slow machine.
+  start_period: 3m
 
 services:
   # Infrastructure and setup jobs.
