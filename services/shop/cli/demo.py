@@ -88,7 +88,7 @@ def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
         "placed": len(tally.finished) + len(tally.failed),
         "finished": len(tally.finished),
         "shipped": result.shipped,
-        "parked": result.report.counts["parked_orders"],
+        "parked": result.report.counts.get("parked_orders", 0),
         "violations": len(result.violations),
         "violations_by_coordination": result.report.count_by_coordination(),
         "kills": len(result.kills),

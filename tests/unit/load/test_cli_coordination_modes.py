@@ -1,6 +1,7 @@
 """Tests of how `dockyard demo`, `bench` and `audit` handle and report checkout modes, such as saga or naive."""
 
 import re
+from dataclasses import replace
 
 import pytest
 from rich.console import Console
@@ -13,7 +14,7 @@ from shop.audit.runner import AuditReport
 from shop.cli import demo
 from shop.cli.options import with_naive_allowed
 from shop.load.closed_loop import FinishedOrderResult, LoadResults
-from shop.load.crash_recovery_demo import DemoResult
+from shop.load.crash_recovery_demo import EMPTY_AUDIT_REPORT, DemoResult
 from shop.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
 
 RECORD_COUNTS = {"orders": 2, "parked_orders": 0}
@@ -57,6 +58,11 @@ def test_naive_demo_reports_expected_failure_and_lost_orders() -> None:
 def test_violations_of_other_modes_are_not_reported_as_expected(coordination: str) -> None:
     assert "as expected" not in render_demo(make_demo_result(coordination, UNREFUNDED))
     assert "no violations: all guarantees hold" in render_demo(make_demo_result(coordination))
+
+
+def test_demo_without_database_urls_says_that_nothing_was_audited() -> None:
+    output = render_demo(replace(make_demo_result("orchestrated"), report=EMPTY_AUDIT_REPORT))
+    assert "audit skipped" in output and "all guarantees hold" not in output
 
 
 def test_each_kind_of_violation_is_counted_and_shown_once() -> None:
