@@ -201,7 +201,7 @@ services:
       DOCKYARD_ORDER_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_ORDER_CARD_PUBLIC_KEY_FILE: /secrets/card_public_key
       DOCKYARD_ORDER_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
-    mem_limit: 160m
+    mem_limit: 192m
     depends_on:
       order-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -259,7 +259,7 @@ services:
       DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS_FILE: /secrets/card_private_keys
       DOCKYARD_PAYMENT_PSP_API_KEY_FILE: /secrets/psp_api_key
       DOCKYARD_PAYMENT_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
-    mem_limit: 160m
+    mem_limit: 192m
     depends_on:
       payment-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -313,7 +313,7 @@ services:
       DOCKYARD_INVENTORY_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
       DOCKYARD_INVENTORY_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_INVENTORY_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
-    mem_limit: 160m
+    mem_limit: 192m
     depends_on:
       inventory-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -365,7 +365,7 @@ services:
       DOCKYARD_SHIPPING_REDIS_NAMESPACE_FILE: /secrets/redis_namespace
       DOCKYARD_SHIPPING_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_SHIPPING_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
-    mem_limit: 160m
+    mem_limit: 192m
     depends_on:
       shipping-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -411,7 +411,7 @@ services:
       DOCKYARD_PSP_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_PSP_API_KEY_FILE: /secrets/api_key
       DOCKYARD_PSP_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
-    mem_limit: 128m
+    mem_limit: 192m
     depends_on:
       psp-schema: {condition: service_completed_successfully}
     healthcheck: {<<: *healthy, test: [CMD, python, -IS, /opt/dockyard/readiness_probe.py, "8109"]}

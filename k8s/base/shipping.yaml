@@ -62,7 +62,7 @@ spec:
             - {name: admin-http, containerPort: 8124}
             - {name: admin-grpc, containerPort: 9124}
           securityContext: *restricted
-          resources: {requests: {cpu: 150m, memory: 160Mi}, limits: {memory: 160Mi}}
+          resources: {requests: {cpu: 150m, memory: 192Mi}, limits: {memory: 192Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
           # Tolerates 200 seconds without a response. Killing a slow process costs more than waiting for one that hangs.

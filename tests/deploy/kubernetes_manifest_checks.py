@@ -41,7 +41,15 @@ ALL_COMPONENTS_OVERLAY = {
     ],
 }
 # Measured under a load that saturated the platform.
-PEAK_MEMORY_MIB = {"order": 93, "payment": 97, "inventory": 85, "shipping": 85, "psp": 69, "postgres": 335, "redis": 7}
+PEAK_MEMORY_MIB = {
+    "order": 122,
+    "payment": 125,
+    "inventory": 121,
+    "shipping": 120,
+    "psp": 117,
+    "postgres": 335,
+    "redis": 10,
+}
 MIGRATION_PEAK_MEMORY_MIB = 121
 PEAK_SHARE_MAX = 0.7
 # The checkov findings that are accepted, with the reason for each.
