@@ -29,7 +29,7 @@ ROOT = Path(__file__).parents[2]
 
 
 @cache
-def load_yaml(path: str) -> list[dict[str, Any]]:
+def load_yaml(path: str) -> list[Any]:
     return list(yaml.safe_load_all((ROOT / path).read_text()))
 
 
