@@ -82,7 +82,8 @@ def test_compose_tls_variant_enables_tls_in_every_replica(dev_secrets: Path) -> 
 
 
 def test_prometheus_reaches_every_admin_port() -> None:
-    targets = {item["labels"]["service"]: item["targets"] for item in load_yaml("deploy/observability/targets.yml")[0]}
+    groups = yaml.safe_load((ROOT / "deploy/observability/targets.yml").read_text())
+    targets = {group["labels"]["service"]: group["targets"] for group in groups}
     for service in SERVICES:
         aliases = compose_aliases(service.name)
         hosts = [host for network in compose_aliases("prometheus") for host in aliases.get(network, ())]
