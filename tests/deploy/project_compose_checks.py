@@ -77,7 +77,7 @@ def project(tmp_path: Path) -> Iterator[Project]:
     try:
         docker = DockerCli.find()
     except DockerUnavailableError as error:
-        pytest.skip(str(error))
+        pytest.skip(f"no Docker engine: {error}")
     project = Project(docker, tmp_path / "dockyard-generated")
     project.directory.mkdir()
     project.run(*DOCKYARD, "new", "project", ".")
