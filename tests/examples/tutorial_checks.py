@@ -23,7 +23,7 @@ VARIABLE_TEXT = re.compile(r"[0-9a-f]{32}|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|[\d,]+ 
 
 
 class Reader:
-    """A reader of the tutorial, who departs from it only to use free ports and the tested versions of packages."""
+    """A runner of the tutorial that departs from it only to use free ports and the tested versions of packages."""
 
     def __init__(self, shell: UserShell, constraints: Path) -> None:
         self._shell = shell

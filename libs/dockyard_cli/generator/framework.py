@@ -1,4 +1,4 @@
-"""How a generated project gets the framework: as a wheel in its directory `vendor`, or from a path or URL (ADR 47)."""
+"""The source of the framework in a generated project: a wheel in its directory `vendor`, a path or a URL (ADR 47)."""
 
 import base64
 import hashlib
