@@ -10,7 +10,7 @@ from dockyard.choreography.declarations import get_publications
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.stream_partitioning import stream_for
-from shop.checkout_events import INITIAL_EVENTS
+from shop.checkout_steps import INITIAL_EVENTS
 from tests.redis_namespace import NAMESPACE
 from tests.shop_choreography import RULES
 

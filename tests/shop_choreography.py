@@ -1,7 +1,8 @@
 """The combined rules of the shop's choreographed checkout, which no single service sees."""
 
-from inventory.choreography import RULES as INVENTORY_RULES
-from payment.choreography import RULES as PAYMENT_RULES
-from shipping.choreography import RULES as SHIPPING_RULES
+from importlib import import_module
 
-RULES = [*INVENTORY_RULES, *PAYMENT_RULES, *SHIPPING_RULES]
+from dockyard.choreography import Rule
+from shop.checkout_steps import PARTICIPANTS
+
+RULES: list[Rule] = [rule for name in PARTICIPANTS for rule in import_module(f"{name}.main").service.choreography_rules]

@@ -21,12 +21,12 @@ from order.choreography_store import (
 )
 from order.domain import Order
 from order.service import orders, service
-from shop.checkout_events import CONFIRMING_EVENTS, REJECTING_EVENTS
+from shop.checkout_events import FailureEvent
+from shop.checkout_steps import CONFIRMING_EVENTS, PARTICIPANT_EVENTS, REJECTING_EVENTS
 from shop.events.v1 import events_pb2 as events
 from shop.kernel.v1 import kernel_pb2
 from shop.topics import CHECKOUTS, ORDERS
 
-PARTICIPANT_EVENTS = [event_type for event_type in CHECKOUTS.events if event_type is not events.CheckoutAborted]
 # The first of these fields that an event has becomes the detail of its log entry.
 DETAIL_FIELDS = ("code", "payment_id", "shipment_id")
 
@@ -87,7 +87,7 @@ async def track_progress(batch: Sequence[tuple[Transaction, Any]]) -> None:
 
 
 @service.subscribe(CHECKOUTS, *CONFIRMING_EVENTS)
-async def confirm_order(tx: Transaction, event: events.ShipmentBooked) -> None:
+async def confirm_order(tx: Transaction, event: object) -> None:
     """Confirm the order after its last step."""
     order = await tx.load(Order, tx.id)
     try:
@@ -98,7 +98,7 @@ async def confirm_order(tx: Transaction, event: events.ShipmentBooked) -> None:
 
 
 @service.subscribe(CHECKOUTS, *REJECTING_EVENTS)
-async def close_order(tx: Transaction, event: events.StockRejected | events.StockReturned) -> None:
+async def close_order(tx: Transaction, event: FailureEvent) -> None:
     """Reject or cancel the order once its first step is rejected or compensated."""
     order = await tx.load(Order, tx.id)
     order.close_unconfirmed(event.code, event.message, tx.now)

@@ -13,9 +13,8 @@ from dockyard import RejectedError, ServiceContext, Transaction, UnavailableErro
 from dockyard.runtime import Batcher
 from dockyard.telemetry import restore_context, use_context
 from order.domain import NAIVE, Order
-from order.saga import CheckoutInput, sagas
+from order.saga import CHECKOUT, CheckoutInput, sagas
 from order.service import orders, service
-from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
 
 log = logging.getLogger(__name__)
 
@@ -51,12 +50,11 @@ def _enqueue(checkout: NaiveCheckout) -> None:
 
 async def _run(batch: Sequence[NaiveCheckout]) -> Sequence[None]:
     (checkout,) = batch
-    order_id, request = checkout.order_id, checkout.input
+    order_id = checkout.order_id
     with use_context(restore_context(checkout.traceparent)):
         try:
-            await sagas.call(DEDUCT_STOCK, order_id, request.stock_request())
-            await sagas.call(CHARGE, order_id, request.charge_request())
-            await sagas.call(BOOK_SHIPMENT, order_id, request.shipment_request())
+            for action, request in CHECKOUT.build_requests(order_id, checkout.input):
+                await sagas.call(action, order_id, request)
             await finish_naive_checkout(Outcome(order_id))
         except RejectedError as error:
             await finish_naive_checkout(Outcome(order_id, error))

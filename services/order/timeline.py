@@ -16,10 +16,11 @@ from order import domain
 from order.choreography_store import ChoreographyStage
 from order.domain import ABANDONED_AFTER_SECONDS, NAIVE, Order
 from order.models import Choreography, ChoreographyLogEntry
+from shop.checkout_steps import STEPS
 
 NAIVE_ABANDONED = "the naive checkout stopped without a decision and will not resume"
 # After any other event, a choreography is compensating.
-FORWARD_EVENTS = frozenset({"", "StockDeducted", "PaymentCharged", "ShipmentBooked"})
+FORWARD_EVENTS = frozenset({"", *(step.completed.__name__ for step in STEPS)})
 # The start of the saga log's description of an operator's action. The operator's name follows.
 OPERATOR_ACTION = re.compile(r"(resumed|closed|\S+ skipped) by ")
 

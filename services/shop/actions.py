@@ -8,6 +8,3 @@ from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
 DEDUCT_STOCK = Action("inventory", "deduct-stock", request=DeductStock, result=StockDeducted, resource="stock")
 CHARGE = Action("payment", "charge", request=ChargeCard, result=Charged, resource="payment")
 BOOK_SHIPMENT = Action("shipping", "book-shipment", request=BookShipment, result=ShipmentBooked, resource="shipment")
-
-# The names of the services that perform these actions.
-PARTICIPANTS = tuple(action.participant for action in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT))

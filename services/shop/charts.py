@@ -7,6 +7,8 @@ from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
+from shop.checkout_steps import PARTICIPANTS
+
 DOTS_PER_INCH = 130
 # The Okabe-Ito palette, which stays distinguishable for colour-blind readers and in greyscale.
 BLUE, ORANGE, GREEN, RED, PURPLE, SKY, YELLOW, GREY = (
@@ -22,6 +24,7 @@ PROCESS_COLOURS = {
     "redis": RED,
     "load": GREY,
 }
+PROCESS_COLOURS |= {name: "black" for name in PARTICIPANTS if name not in PROCESS_COLOURS}
 
 
 def create_figure(width: float, height: float) -> Figure:

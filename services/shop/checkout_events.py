@@ -1,6 +1,8 @@
 """The parts of the choreographed checkout's rules that several services share. See docs/coordination.md."""
 
-from typing import Any
+from typing import Any, Protocol
+
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from dockyard import RejectedError, Transaction
 from dockyard.choreography import Publish
@@ -10,15 +12,25 @@ from shop.topics import CHECKOUTS
 
 CHOREOGRAPHED = "choreographed"
 
-# The order service publishes the first two. It confirms or rejects the order on the others.
-INITIAL_EVENTS = (events.OrderPlaced, events.CheckoutAborted)
-CONFIRMING_EVENTS = (events.ShipmentBooked,)
-REJECTING_EVENTS = (events.StockRejected, events.StockReturned)
+
+class CompletedEvent(Protocol):
+    """An event that reports a completed step, and passes the order's data on."""
+
+    @property
+    def checkout(self) -> events.Checkout: ...
+
+
+class FailureEvent(Protocol):
+    """An event that reports a rejected or compensated step, or an abort, with the reason why the checkout failed."""
+
+    code: str
+    message: str
+
+    def __init__(self, *, order_id: str, code: str, message: str, at: Timestamp) -> None: ...
+
 
 # The events that start a step, and carry the order's data.
-ForwardEvent = events.OrderPlaced | events.StockDeducted | events.PaymentCharged
-RejectionEvent = events.StockRejected | events.PaymentRejected | events.ShipmentRejected
-CompensatedEvent = events.ShipmentCancelled | events.PaymentRefunded | events.StockReturned
+ForwardEvent = events.OrderPlaced | CompletedEvent
 
 
 def is_choreographed(event: events.OrderPlaced) -> bool:
@@ -46,21 +58,19 @@ def time_left(event: ForwardEvent) -> float | None:
     return get_checkout(event).time_left_ms / 1000 or None
 
 
-def publish_rejection(event_type: type[RejectionEvent]) -> Publish[Any, RejectedError]:
+def publish_rejection(event_type: type[FailureEvent]) -> Publish[Any, RejectedError]:
     """Declare the event that reports a rejected step with the rejection's code and message."""
 
-    def build(tx: Transaction, cause: ForwardEvent, error: RejectedError) -> RejectionEvent:
+    def build(tx: Transaction, cause: ForwardEvent, error: RejectedError) -> FailureEvent:
         return event_type(order_id=tx.id, code=error.code, message=error.message, at=to_timestamp(tx.now))
 
     return Publish(CHECKOUTS, event_type, build)
 
 
-def publish_compensation(event_type: type[CompensatedEvent]) -> Publish[Any, Any]:
+def publish_compensation(event_type: type[FailureEvent]) -> Publish[Any, Any]:
     """Declare the event that reports a compensated step, and passes on the reason why the checkout failed."""
 
-    def build(
-        tx: Transaction, cause: RejectionEvent | CompensatedEvent | events.CheckoutAborted, result: object
-    ) -> CompensatedEvent:
+    def build(tx: Transaction, cause: FailureEvent, result: object) -> FailureEvent:
         return event_type(order_id=tx.id, code=cause.code, message=cause.message, at=to_timestamp(tx.now))
 
     return Publish(CHECKOUTS, event_type, build)

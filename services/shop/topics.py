@@ -1,6 +1,7 @@
 """The shop's topics. An event's key is its order id, except in the catalogue, where it is the SKU."""
 
 from dockyard.messaging import Topic
+from shop.checkout_steps import PARTICIPANT_EVENTS, PARTICIPANTS
 from shop.events.v1 import events_pb2 as events
 
 CATALOGUE = Topic("catalogue", events=[events.ProductListed], publishers=["inventory"], subscribers=["order"])
@@ -17,26 +18,16 @@ ORDERS = Topic(
         events.OrderShipped,
     ],
     publishers=["order"],
-    subscribers=["inventory", "shipping"],
+    # The first participant starts a choreographed checkout. Shipping releases the parcels of confirmed orders.
+    subscribers=[PARTICIPANTS[0], "shipping"],
 )
 
 # The steps of the choreographed checkout that follow `OrderPlaced`.
 CHECKOUTS = Topic(
     "checkouts",
-    events=[
-        events.StockDeducted,
-        events.StockRejected,
-        events.StockReturned,
-        events.PaymentCharged,
-        events.PaymentRejected,
-        events.PaymentRefunded,
-        events.ShipmentBooked,
-        events.ShipmentRejected,
-        events.ShipmentCancelled,
-        events.CheckoutAborted,
-    ],
-    publishers=["order", "inventory", "payment", "shipping"],
-    subscribers=["order", "inventory", "payment", "shipping"],
+    events=[*PARTICIPANT_EVENTS, events.CheckoutAborted],
+    publishers=["order", *PARTICIPANTS],
+    subscribers=["order", *PARTICIPANTS],
 )
 
 TOPICS = (CATALOGUE, SHIPMENTS, ORDERS, CHECKOUTS)

@@ -44,7 +44,7 @@ VIOLATIONS = {
         ("dockyard.saga.injected", "dockyard.service"),
     ],
     "pure-cores": [
-        *((f"{service}.domain", "asyncio") for service in SERVICES),
+        *((f"{path.parent.name}.domain", "asyncio") for path in ROOT.glob("services/*/domain.py")),
         ("dockyard.saga.state_machine", "time"),
         ("dockyard.participant.barrier", "sqlalchemy"),
         ("order.domain", "dockyard.db"),

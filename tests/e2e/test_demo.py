@@ -11,6 +11,7 @@ import pytest
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.load.order_generator import CoordinationMode
+from shop.service_names import PARTICIPANTS
 from tests import forked_module_runner
 from tests.conftest import PlatformFactory
 
@@ -21,8 +22,7 @@ NAIVE_ORDERS = 200
 DEMO_TIMEOUT_SECONDS = 900
 # On a busy machine, an order with many lines can wait for locks for longer than the default prepare timeout.
 LONG_PREPARE_TIMEOUTS = {
-    service: {f"DOCKYARD_{service.upper()}_PREPARED_TX_RESOLVE_AFTER_SECONDS": "300"}
-    for service in ("inventory", "payment", "shipping")
+    service: {f"DOCKYARD_{service.upper()}_PREPARED_TX_RESOLVE_AFTER_SECONDS": "300"} for service in PARTICIPANTS
 }
 
 

@@ -12,7 +12,7 @@ from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.audit.runner import audit_databases
-from shop.service_names import MESSAGING_SERVICES
+from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import PlatformClient
@@ -26,7 +26,7 @@ COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
 CARDS = ("tok_ok", "tok_ok", "tok_declined", "tok_lost_response")
 PURGED_TABLES = {
     "order": ("barrier", "sagas", "saga_log", "choreographies", "choreography_log", "outbox"),
-    **dict.fromkeys(("inventory", "payment", "shipping"), ("barrier", "outbox")),
+    **dict.fromkeys(PARTICIPANTS, ("barrier", "outbox")),
 }
 
 

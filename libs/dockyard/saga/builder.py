@@ -282,6 +282,19 @@ class Saga(Generic[InputT]):
         """
         return self._derive(Variant(f"{self.name}-twophase", self.version, ExecutionMode.PREPARE, concurrency_max))
 
+    def build_requests(self, transaction_id: str, saga_input: InputT) -> list[tuple[Action[Any, Any], Any]]:
+        """Return the action and the request of each `step`, in order, without running anything.
+
+        Use it to test the requests, or to send them with `Coordinator.call`.
+
+        Raises:
+            LookupError: If a request needs the result of an earlier step.
+        """
+        codec = self._declaration.input_codec
+        run = SagaRun(codec, self._variant.mode, transaction_id, codec.to_json(saga_input), {})
+        steps = (step for step in self._declaration.steps if isinstance(step, ActionStep))
+        return [(step.action, step.build_request(run)) for step in steps]
+
     def compile(self) -> CompiledSaga:
         """Check the declaration and build its plan. `Service.coordinator` calls this, and no step can follow it."""
         return compile_saga(self._declaration, self._variant)

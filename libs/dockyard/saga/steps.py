@@ -68,7 +68,7 @@ class ActionStep(DeclaredStep[ResultT]):
         super().__init__(name or action.name, action.result_codec, options)
         self.action = action
         self.resource = name or action.resource
-        self._build_request = build_request
+        self.build_request = build_request
 
     def name_in(self, mode: ExecutionMode) -> str:
         """Return the name of the step, or of its first phase in TCC or two-phase commit."""
@@ -78,7 +78,7 @@ class ActionStep(DeclaredStep[ResultT]):
 
     def call(self, new_run: RunFactory, operation: Operation, mode: ExecutionMode) -> RemoteCall:
         """Return the call that performs, confirms or undoes the action in an execution mode."""
-        build_request = self._build_request if operation is Operation.DO else None
+        build_request = self.build_request if operation is Operation.DO else None
         # A hold is cancelled and a prepared transaction is rolled back, so neither needs the compensation.
         takes_effect = operation is Operation.DO and mode is ExecutionMode.IMMEDIATE
         needs_compensation = takes_effect and self.options.needs_compensation

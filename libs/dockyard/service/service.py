@@ -132,6 +132,7 @@ class Service(Generic[S]):
     Attributes:
         app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
         admin_app: The FastAPI application for operators, which is served on its own port.
+        choreography_rules: The rules that were passed to `choreography`, for `validate_rules` and `render_diagram`.
     """
 
     def __init__(
@@ -158,7 +159,7 @@ class Service(Generic[S]):
         self._action_names: set[str] = set()
         self._handler_names: set[str] = set()
         self._context: ServiceContext | None = None
-        self._rule_runner: RuleRunner | None = None
+        self.choreography_rules: Sequence[Rule] = ()
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
         self._serve_dead_letters()
@@ -490,9 +491,10 @@ class Service(Generic[S]):
             ValueError: If an action belongs to another service, two rules have the same trigger, a topic does not
                 declare this service, or this is the second call.
         """
-        if self._rule_runner is not None:
+        if self.choreography_rules:
             raise ValueError(f"{self.name} already has choreography rules; pass all rules in one call")
-        runner = self._rule_runner = RuleRunner(self.name, rules, coordinator)
+        runner = RuleRunner(self.name, rules, coordinator)
+        self.choreography_rules = tuple(rules)
         self.publishes(*(publish.topic for rule in rules for publish in get_publications(rule)))
         for subscription in runner.create_subscriptions():
             self._messaging.add_subscription(subscription)

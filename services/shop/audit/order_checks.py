@@ -203,6 +203,22 @@ def _find_holds(order: OrderRecord, index: TransactionIndex) -> Iterator[tuple[s
             yield "its carrier capacity is held", shipment.shipment_id
 
 
+def check_g4_steps_follow_their_order(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
+    """Check that an added participant's step is compensated if its order failed, and final if it was confirmed (G3).
+
+    A confirmed order may lack the step: the order may be older than the participant, or the record may be purged.
+    """
+    orders = {order.order_id: order for order in records.orders}
+    for step in records.steps:
+        if (order := orders.get(step.transaction_id)) is None:
+            continue
+        message = f"the order is {order.status}, but {step.step} is {step.status} in {step.service}"
+        if order.status in SUCCESSFUL_ORDER_STATUSES and step.status != "applied":
+            yield GuaranteeViolation("G3", "step-not-applied", (order.order_id,), message)
+        elif (order.status in FAILED_ORDER_STATUSES or index.is_abandoned(order)) and step.status != "compensated":
+            yield GuaranteeViolation("G4", "step-not-compensated", (order.order_id,), message)
+
+
 def check_g4_prepared_transactions_resolved(
     records: AuditRecords, index: TransactionIndex
 ) -> Iterator[GuaranteeViolation]:

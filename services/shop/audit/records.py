@@ -1,4 +1,4 @@
-"""Plain copies of the rows that the audit reads from the five services' databases.
+"""Plain copies of the rows that the audit reads from the services' databases.
 
 A `transaction_id` is an order id, or the id of a transaction that a client started directly with a participant.
 """
@@ -59,6 +59,19 @@ class PreparedTransactionRecord:
     gid: str
     transaction_id: str
     age_seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class StepRecord:
+    """Audit record of a step that a service has applied, according to its idempotency records.
+
+    `status` is "held", "applied" or "compensated". Only services whose own tables the audit does not know have these.
+    """
+
+    service: str
+    transaction_id: str
+    step: str
+    status: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,5 +202,6 @@ class AuditRecords:
     shipments: Sequence[ShipmentRecord] = field(default_factory=tuple)
     charges: Sequence[ProviderChargeRecord] = field(default_factory=tuple)
     prepared: Sequence[PreparedTransactionRecord] = field(default_factory=tuple)
+    steps: Sequence[StepRecord] = field(default_factory=tuple)
     listings: Sequence[ProductListingRecord] = field(default_factory=tuple)
     catalogue: Sequence[ProductListingRecord] = field(default_factory=tuple)

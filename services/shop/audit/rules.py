@@ -17,6 +17,7 @@ from shop.audit.order_checks import (
     check_g4_holds_released,
     check_g4_no_orphan_effects,
     check_g4_prepared_transactions_resolved,
+    check_g4_steps_follow_their_order,
 )
 from shop.audit.records import AuditRecords
 from shop.audit.replication_checks import REPLICATION_RULES
@@ -44,6 +45,7 @@ PER_TRANSACTION_RULES: tuple[AuditRule, ...] = (
     check_g4_failed_orders_compensated,
     check_g4_holds_released,
     check_g4_prepared_transactions_resolved,
+    check_g4_steps_follow_their_order,
     check_g4_no_orphan_effects,
     check_g5_ledger_balance,
 )

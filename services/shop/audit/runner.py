@@ -23,7 +23,7 @@ NAIVE_WARNING = AuditWarning(
 
 @invariant
 async def guarantees(db: Databases) -> AsyncIterator[Finding]:
-    """Check all rules of `shop.audit.rules` against the five databases."""
+    """Check all rules of `shop.audit.rules` against the services' databases."""
     findings = FindingsAccumulator()
     async with aclosing(read_records(db.urls)) as chunks:
         async for chunk in chunks:

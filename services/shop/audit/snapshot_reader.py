@@ -1,4 +1,4 @@
-"""Reader that streams audit records from the five databases, using one read-only snapshot of each.
+"""Reader that streams audit records from all databases, using one read-only snapshot of each.
 
 The tables are sorted by transaction id and read in step, like a merge join. All records of a transaction therefore
 arrive in the same chunk, and only a few pages of each table are in memory at a time.
@@ -6,7 +6,7 @@ arrive in the same chunk, and only a few pages of each table are in memory at a 
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, TypeAlias
@@ -30,10 +30,10 @@ from shop.audit.records import (
     ProviderChargeRecord,
     SagaStatusRecord,
     ShipmentRecord,
+    StepRecord,
     StockDeductionRecord,
 )
 from shop.audit.table_cursor import TableCursor, TableQuery
-from shop.service_names import SERVICE_NAMES
 
 Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
 
@@ -93,6 +93,17 @@ PREPARED_TRANSACTIONS_SQL = """
            extract(epoch FROM now() - prepared)::float8
       FROM pg_prepared_xacts WHERE database = current_database()
 """
+# Omits the actions that were rejected, and those that an earlier compensation blocked.
+STEPS_SQL = """
+    WITH succeeded AS (
+        SELECT transaction_id, step, operation, mode FROM barrier
+         WHERE inserted_by = operation AND NOT convert_from(result, 'UTF8')::jsonb ? 'code'
+    )
+    SELECT transaction_id, step,
+           CASE WHEN bool_or(operation = 'undo') THEN 'compensated'
+                WHEN bool_and(operation = 'do' AND mode = 'reserve') THEN 'held' ELSE 'applied' END
+      FROM succeeded GROUP BY transaction_id, step HAVING bool_or(operation = 'do')
+"""
 
 _SAGA_STATUSES = {"running": "running", "compensating": "running", "parked": "parked", "ended": "ended"}
 
@@ -145,13 +156,18 @@ TABLE_QUERIES = (
     TableQuery("payment", "balances", PaymentBalanceRecord, BALANCES_SQL, "transaction_id"),
     TableQuery("shipping", "capacities", CarrierCapacityRecord, CAPACITIES_SQL),
     TableQuery("shipping", "shipments", ShipmentRecord, SHIPMENTS_SQL, "transaction_id"),
-    *(
-        TableQuery(
-            name, "prepared", partial(PreparedTransactionRecord, name), PREPARED_TRANSACTIONS_SQL, "transaction_id"
-        )
-        for name in SERVICE_NAMES
-    ),
 )
+KNOWN_SERVICES = frozenset({"psp", *(table.service for table in TABLE_QUERIES)})
+
+
+def _list_queries(services: Iterable[str]) -> Iterator[TableQuery]:
+    """Yield all queries. The steps of a service without queries of its own are read from its idempotency records."""
+    yield from TABLE_QUERIES
+    for name in services:
+        prepared = partial(PreparedTransactionRecord, name)
+        yield TableQuery(name, "prepared", prepared, PREPARED_TRANSACTIONS_SQL, "transaction_id")
+        if name not in KNOWN_SERVICES:
+            yield TableQuery(name, "steps", partial(StepRecord, name), STEPS_SQL, "transaction_id")
 
 
 async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[AuditRecords, None]:
@@ -162,9 +178,10 @@ async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[Audit
     """
     async with AsyncExitStack() as stack:
         databases = {
-            name: await stack.enter_async_context(_open_snapshot(name, database_urls[name])) for name in SERVICE_NAMES
+            name: await stack.enter_async_context(_open_snapshot(name, database_urls[name]))
+            for name in sorted({*KNOWN_SERVICES, *database_urls})
         }
-        cursors = [TableCursor(table) for table in TABLE_QUERIES]
+        cursors = [TableCursor(table) for table in _list_queries(databases)]
         boundary: str | None = ""
         while boundary is not None:
             await asyncio.gather(*(_fill_cursors(name, database, cursors) for name, database in databases.items()))

@@ -35,6 +35,7 @@ SOURCES_BY_MODES: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = (
             "services/shipping/choreography.py",
             "services/order/choreography.py",
             "services/shop/checkout_events.py",
+            "services/shop/checkout_steps.py",
             "services/order/choreography_store.py",
             "services/order/choreography_timeouts.py",
         ),

@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from shop.service_names import PARTICIPANTS
+
 
 @dataclass(frozen=True)
 class Rule:
@@ -63,6 +65,10 @@ _STOCK_METHODS = _methods(_INVENTORY, "CreateProducts GetProduct ListProducts Re
 
 # The rules by service, listener and operation.
 RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
+    # What the framework serves for every participant. The entries below replace these.
+    **{(name, "HTTP"): _PARTICIPANT for name in PARTICIPANTS},
+    **{(name, "gRPC"): _GRPC_TOOLS for name in PARTICIPANTS},
+    **{(name, "internal gRPC"): _PARTICIPANT_INTERNAL for name in PARTICIPANTS},
     ("order", "HTTP"): {
         **_HEALTH,
         "GET /v1/products/{sku}": ANYONE,
@@ -98,7 +104,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
     ("order", "internal gRPC"): {
         **_GRPC_TOOLS,
         **_allow(
-            Rule("service", services=("inventory", "payment", "shipping")),
+            Rule("service", services=PARTICIPANTS),
             *_methods("dockyard.v1.CoordinatorService", "Resolve ListEnded"),
         ),
     },
@@ -125,7 +131,6 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(_OWN_ACCOUNT, *_methods(_PAYMENT, "GetAccount ListPostings")),
         **_allow(_PAYMENTS, *_methods(_PAYMENT, "OpenAccount GetPayment Charge Refund")),
     },
-    ("payment", "internal gRPC"): _PARTICIPANT_INTERNAL,
     ("shipping", "HTTP"): {
         **_PARTICIPANT,
         **_allow(_CARRIERS, "GET /v1/carriers", "POST /v1/carriers"),
@@ -138,12 +143,11 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(_CARRIERS, *_methods(_SHIPPING, "CreateCarrier ListCarriers")),
         **_allow(_DISPATCH, *_methods(_SHIPPING, "GetShipment BookShipment CancelBooking DispatchShipment")),
     },
-    ("shipping", "internal gRPC"): _PARTICIPANT_INTERNAL,
     ("psp", "HTTP"): {
         **_HEALTH,
         **_allow(Rule("api key"), "GET /v1/charges", "POST /v1/charges", "POST /v1/voids"),
         **{f"POST /v1/charges/{{charge_id}}/{act}": Rule("api key") for act in ("refunds", "captures", "voids")},
     },
-    **{(name, "admin HTTP"): _ADMIN for name in ("inventory", "payment", "shipping", "psp")},
-    **{(name, "admin gRPC"): _ADMIN_GRPC for name in ("inventory", "payment", "shipping")},
+    **{(name, "admin HTTP"): _ADMIN for name in (*PARTICIPANTS, "psp")},
+    **{(name, "admin gRPC"): _ADMIN_GRPC for name in PARTICIPANTS},
 }

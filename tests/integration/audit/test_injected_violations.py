@@ -309,6 +309,33 @@ async def test_unresolved_prepared_transaction_is_found_in_any_database(database
     assert (await scan(databases)).collect_violations() == []
 
 
+@pytest.mark.parametrize(
+    ("records", "status"),
+    [
+        ([("do", "do", "immediate", "{}")], "applied"),
+        ([("do", "do", "prepare", "{}")], "applied"),
+        ([("do", "do", "reserve", "{}")], "held"),
+        ([("do", "do", "reserve", "{}"), ("confirm", "confirm", "reserve", "{}")], "applied"),
+        ([("do", "do", "immediate", "{}"), ("undo", "undo", "immediate", "{}")], "compensated"),
+        ([("do", "do", "immediate", "{}"), ("undo", "undo", "immediate", '{"code": "too-late"}')], "applied"),
+        ([("do", "do", "immediate", '{"code": "too-large"}')], None),
+        ([("do", "undo", "immediate", "{}"), ("undo", "undo", "immediate", "{}")], None),
+    ],
+)
+async def test_steps_of_an_added_service_are_read_from_its_idempotency_records(
+    shared_database: DatabaseFactory, make_database: DatabaseFactory, records: list[tuple[str, ...]], status: str | None
+) -> None:
+    urls = {
+        name: await shared_database(SERVICES_DIR / name / "migrations", sql) for name, sql in CLEAN_ORDER_SQL.items()
+    }
+    urls["added"] = await make_database("audit", SERVICES_DIR / "shipping" / "migrations")
+    insert = "INSERT INTO barrier (transaction_id, step, fingerprint, operation, inserted_by, mode, result) VALUES "
+    await execute(urls["added"], *(insert + str(("ord_1", "reserve", "", *record)) for record in records))
+
+    steps = [(step.service, step.status) async for chunk in read_records(urls) for step in chunk.steps]
+    assert steps == ([("added", status)] if status else [])
+
+
 # Twenty more orders like the first, whose payment ids sort in reverse order, and nine payments without an order.
 EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import pytest
 
@@ -26,9 +27,9 @@ SOLD_OUT_PRODUCT = {
 
 
 @contextmanager
-def open_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHarness]:
+def open_harness(start_platform: PlatformFactory, **options: Any) -> Iterator[CoordinationHarness]:
     """Start all services, add a sold-out product, and yield a test harness that can kill the services."""
-    with start_platform(PlatformOptions(provision_only=True)) as platform:
+    with start_platform(PlatformOptions(provision_only=True, **options)) as platform:
         shop = PlatformClient(platform)
         harness = CoordinationHarness(platform, shop, SETTINGS)
         harness.open()

@@ -15,14 +15,15 @@ import grpc
 from dockyard import Action, ExecutionMode
 from dockyard.errors import RequestInProgressError
 from dockyard.participant.barrier import Operation
+from dockyard.payloads import codec_for
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from order.domain import Address, OrderLine
-from order.saga import CheckoutInput
-from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
+from order.saga import CHECKOUT, CheckoutInput
+from shop.checkout_steps import PARTICIPANTS, STEPS
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.money import Money
@@ -45,6 +46,7 @@ EXECUTION_MODES: Mapping[str, ExecutionMode] = {
     "twophase": ExecutionMode.PREPARE,
 }
 DO, CONFIRM, UNDO = Operation.DO, Operation.CONFIRM, Operation.UNDO
+ACTIONS = [step.action for step in STEPS]
 
 
 def happy_path(harness: CoordinationHarness, coordination: str) -> None:
@@ -79,6 +81,13 @@ def provider_response_lost(harness: CoordinationHarness, coordination: str) -> N
 
 def cancelled_while_running(harness: CoordinationHarness, coordination: str) -> None:
     harness.check(coordination, _cancel_during_charge(harness, coordination))
+
+
+def cancelled_after_confirmation(harness: CoordinationHarness, coordination: str) -> None:
+    order_id = harness.place_and_wait(harness.make_request(coordination))["order_id"]
+    harness.cancel(order_id)
+    harness.wait_for_status(order_id, "cancelled")
+    harness.check(coordination, order_id)
 
 
 def _cancel_during_charge(harness: CoordinationHarness, coordination: str) -> str:
@@ -158,7 +167,7 @@ def _resend_commands(
     final_operation = (
         UNDO if not confirmed else CONFIRM if EXECUTION_MODES[coordination] is not ExecutionMode.IMMEDIATE else None
     )
-    for effect in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT):
+    for effect in ACTIONS:
         service = effect.participant
         results = [
             send_command(harness, coordination, effect, operation, order_id, ship_to)
@@ -176,7 +185,7 @@ def late_messages(harness: CoordinationHarness, coordination: str) -> None:
         _redeliver_after_settling(harness, order_id)
     else:
         order_id = harness.place_and_wait(harness.make_request(coordination, ship_to=UNSERVED_ADDRESS))["order_id"]
-        for effect in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT):
+        for effect in ACTIONS:
             send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
     harness.check(coordination, order_id)
 
@@ -187,7 +196,7 @@ def undo_before_do(harness: CoordinationHarness, coordination: str) -> None:
     if coordination == "choreographed":
         _abort_before_start(harness, order_id)
     else:
-        for effect in (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT):
+        for effect in ACTIONS:
             send_command(harness, coordination, effect, UNDO, order_id, SERVED_ADDRESS)
             late = send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
             expect(
@@ -227,16 +236,14 @@ def _abort_before_start(harness: CoordinationHarness, order_id: str) -> None:
     harness.wait_until_consumed()
 
 
-def inventory_outage(harness: CoordinationHarness, coordination: str) -> None:
-    _run_outage(harness, coordination, "inventory")
+def outage_of(service: str) -> ContractCase:
+    """Return the case in which a participant is down when an order needs it."""
 
+    def case(harness: CoordinationHarness, coordination: str) -> None:
+        _run_outage(harness, coordination, service)
 
-def payment_outage(harness: CoordinationHarness, coordination: str) -> None:
-    _run_outage(harness, coordination, "payment")
-
-
-def shipping_outage(harness: CoordinationHarness, coordination: str) -> None:
-    _run_outage(harness, coordination, "shipping")
+    case.__name__ = f"{service}_outage"
+    return case
 
 
 def _run_outage(harness: CoordinationHarness, coordination: str, service: str) -> None:
@@ -256,10 +263,8 @@ def _run_outage(harness: CoordinationHarness, coordination: str, service: str) -
 def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service: str, order_id: str) -> None:
     """Wait until an order cannot progress further without the stopped service, or is abandoned in naive mode."""
     if coordination == "choreographed":
-        pending_event = (
-            "shop.events.v1."
-            + {"inventory": "OrderPlaced", "payment": "StockDeducted", "shipping": "PaymentCharged"}[service]
-        )
+        previous = [events_pb2.OrderPlaced, *(step.completed for step in STEPS)][PARTICIPANTS.index(service)]
+        pending_event = codec_for(previous).name
         is_published = wait_until(
             lambda: pending_event in _event_ids_by_type(harness, order_id), SystemClock(), OUTCOME_TIMEOUT_SECONDS
         )
@@ -331,26 +336,28 @@ def mixed_modes_share_a_product(harness: CoordinationHarness, coordination: str)
         harness.check(mode, *(order["order_id"] for order in orders if order["coordination"] == mode))
 
 
+# A rejection by the first participant leaves nothing to compensate.
+OUT_OF_STOCK_CASES = (rejected_by_inventory, race_for_last_item)
+IS_INVENTORY_FIRST = PARTICIPANTS[0] == "inventory"
 # Cases in which something fails. Without failures, the naive mode's sequential calls work as well as any other mode.
 FAULT_CASES: tuple[ContractCase, ...] = (
+    *(() if IS_INVENTORY_FIRST else OUT_OF_STOCK_CASES),
     rejected_by_payment,
     rejected_by_shipping,
     cancelled_while_running,
-    payment_outage,
-    shipping_outage,
+    *map(outage_of, PARTICIPANTS),
     coordinator_crash,
-    inventory_outage,
     duplicate_messages,
     late_messages,
 )
 # Cases that the naive mode also passes, because nothing fails or a participant handles the failure itself.
 NAIVE_SAFE_CASES: tuple[ContractCase, ...] = (
     happy_path,
-    rejected_by_inventory,
+    *(OUT_OF_STOCK_CASES if IS_INVENTORY_FIRST else ()),
+    cancelled_after_confirmation,
     provider_response_lost,
     duplicate_submission,
     undo_before_do,
-    race_for_last_item,
 )
 # Cases for the modes that hold resources until the decision.
 HOLD_CASES: tuple[ContractCase, ...] = (hold_expires,)
@@ -373,14 +380,9 @@ def send_command(
     """Send one saga command to its participant and return its result, retrying while it is in progress."""
     service = effect.participant
     checkout = CheckoutInput("ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok")
-    requests = {
-        "inventory": checkout.stock_request(),
-        "payment": checkout.charge_request(),
-        "shipping": checkout.shipment_request(),
-    }
     command = make_command(
         effect,
-        requests[service],
+        dict(CHECKOUT.build_requests(order_id, checkout))[effect],
         order_id,
         OPERATIONS_TO_PROTO[operation],
         mode=MODES_TO_PROTO[EXECUTION_MODES[coordination]],

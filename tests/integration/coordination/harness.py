@@ -354,7 +354,7 @@ class CoordinationHarness:
             expect(not captured, f"the payment provider captured a charge for {order_id}")
 
     def order_records(self, order_id: str) -> dict[str, Any]:
-        """Return the order's rows from all five databases, without ids and timestamps that differ between runs."""
+        """Return the order's rows from the services' databases, without ids and timestamps that differ between runs."""
         queries = {
             "events": ("order", "SELECT type FROM events WHERE stream_id = $1 ORDER BY version"),
             "saga": ("order", "SELECT status, outcome, parked_reason FROM sagas WHERE saga_id = $1"),

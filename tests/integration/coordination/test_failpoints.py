@@ -15,7 +15,7 @@ from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.executor import saga_failpoints
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE
 from order.saga import CHECKOUT_SAGAS
-from shop.service_names import MESSAGING_SERVICES
+from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness
@@ -30,9 +30,8 @@ REJECTED_STEPS = {ORCHESTRATED: "book-shipment", TCC: "hold-shipment", TWO_PHASE
 # Failpoints around each participant's commits and provider calls. With holds, an order reaches each one twice: for the
 # hold and for the confirm.
 COMMIT_FAILPOINTS = {
-    "inventory": ("inventory.commit.before", "inventory.commit.after"),
+    **{name: (f"{name}.commit.before", f"{name}.commit.after") for name in PARTICIPANTS},
     "payment": ("payment.commit.before", "payment.commit.after", "payment.call.before", "payment.call.after"),
-    "shipping": ("shipping.commit.before", "shipping.commit.after"),
 }
 PREPARE_FAILPOINTS = (
     "twophase.before-prepare",
@@ -85,9 +84,9 @@ def _crash_points() -> Iterator[CrashScenario]:
                 # ordinary commit first.
                 if coordination == TCC or (coordination == TWO_PHASE and service == "payment"):
                     yield CrashScenario(coordination, "confirmed", service, second_hit(name))
-    # When shipping rejects, inventory and payment have already acted, so their next commit is the compensation.
-    for coordination, service in product(PLANS, ("inventory", "payment")):
-        is_first = (coordination, service) == (TWO_PHASE, "inventory")
+    # When shipping rejects, the earlier participants have already acted, so their next commit is the compensation.
+    for coordination, service in product(PLANS, PARTICIPANTS[: PARTICIPANTS.index("shipping")]):
+        is_first = coordination == TWO_PHASE and service != "payment"
         for name in COMMIT_FAILPOINTS[service][:2]:
             yield CrashScenario(coordination, "rejected", service, name if is_first else second_hit(name))
     for service in COMMIT_FAILPOINTS:
@@ -112,7 +111,7 @@ def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
 
 def _choreography_crash_points() -> Iterator[CrashScenario]:
     for service in MESSAGING_SERVICES:
-        group = "inventory-orders" if service == "inventory" else f"{service}-checkouts"
+        group = f"{service}-orders" if service == PARTICIPANTS[0] else f"{service}-checkouts"
         names = [f"consumer.{phase}-commit:{group}" for phase in ("before", "after")]
         names += [BEFORE_PUBLISH, AFTER_PUBLISH]
         if service == "payment":

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from shop.service_names import SERVICE_NAMES
 from tests import forked_module_runner
 from tests.conftest import private_port_offset
 from tests.shop_system import SHOP
@@ -84,7 +85,7 @@ def test_up_status_logs_and_down_lifecycle(home: Path) -> None:
     status = run_json("status", *home_args)
     assert status["phase"] == "up"
     assert {item["name"]: item["phase"] for item in status["processes"]} == dict.fromkeys(
-        ("inventory", "order", "payment", "postgres", "psp", "redis", "shipping", "traces"), "ready"
+        (*SERVICE_NAMES, "postgres", "redis", "traces"), "ready"
     )
     output = run_cli("status", *home_args).stdout
     assert "up in" in output and "postgres" in output

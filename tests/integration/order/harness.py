@@ -20,7 +20,7 @@ from dockyard.runtime import Clock
 from dockyard.telemetry import restore_context, use_context
 from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, OrderRequest
 from order.service import OrderSettings
-from shop.actions import PARTICIPANTS
+from shop.checkout_steps import PARTICIPANTS
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.edge.servers import closed_port
 from tests.signed_in import called_by

@@ -16,7 +16,7 @@ from dockyard import UnavailableError
 from dockyard.runtime import SystemClock
 from dockyard.saga.log_entries import Parked, Started, StepDone, StepRejected, UndoDecided
 from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, ORCHESTRATED
-from shop.actions import PARTICIPANTS
+from shop.checkout_steps import PARTICIPANTS
 from shop.order.v1 import order_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import FakeParticipant, serve_participant
@@ -244,7 +244,7 @@ async def test_public_timeline_is_the_same_over_rest_and_grpc(operator: Operator
     expected = (TRACEPARENT.split("-")[1], ORCHESTRATED, "running", "place-order (attempt 1)")
     assert (rest["trace_id"], rest["coordination"], rest["state"], rest["waits_for"]) == expected
     assert (proto.trace_id, proto.coordination, proto.state, proto.waits_for) == expected
-    services = ["inventory", "order", "payment", "shipping"]
+    services = sorted(["order", *PARTICIPANTS])
     assert sorted(entry["service"] for entry in rest["entries"]) == services
     assert sorted(entry.service for entry in proto.entries) == services
     assert len(rest["holds"]) == len(proto.holds) == 3

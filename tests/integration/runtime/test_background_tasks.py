@@ -20,6 +20,7 @@ from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, as
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.service.serve import ServiceComponents, load_definition
+from shop.service_names import PARTICIPANTS
 from shop.topics import TOPICS
 from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import DatabaseFactory
@@ -33,12 +34,7 @@ IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max
 INJECTION_DELAY_SECONDS = 0.01
 # For each service: its gRPC peers. The addresses point to a closed port, so
 # the gRPC clients raise real errors too.
-SERVICE_CASES: dict[str, Any] = {
-    "order": ("inventory", "payment", "shipping"),
-    "inventory": ("order",),
-    "payment": ("order",),
-    "shipping": ("order",),
-}
+SERVICE_CASES: dict[str, Any] = {"order": PARTICIPANTS, **dict.fromkeys(PARTICIPANTS, ("order",))}
 
 
 def client_errors() -> list[BaseException]:

@@ -20,6 +20,7 @@ from shop.audit.records import (
     ProviderChargeRecord,
     SagaStatusRecord,
     ShipmentRecord,
+    StepRecord,
     StockDeductionRecord,
 )
 from shop.audit.rules import RULES, audit_records
@@ -77,6 +78,13 @@ CLEAN_RECORDS = AuditRecords(
         ProviderChargeRecord("ch_5", "pay_5", 250, "EUR", 0, "voided"),
     ),
     prepared=(PreparedTransactionRecord("inventory", "dockyard/inventory/ord_4", "ord_4", 2.0),),
+    steps=(
+        StepRecord("packing", "ord_1", "reserve", "applied"),
+        StepRecord("packing", "ord_2", "reserve", "compensated"),
+        StepRecord("packing", "ord_3", "reserve", "applied"),
+        StepRecord("packing", "ord_4", "reserve", "held"),
+        StepRecord("packing", "manual", "reserve", "applied"),
+    ),
 )
 
 AuditRecordsMutation = Callable[[AuditRecords], AuditRecords]
@@ -170,6 +178,10 @@ VIOLATION_CASES: dict[str, tuple[AuditRecordsMutation, str]] = {
     "confirmed, stock restocked": (change_first("deductions", status="restocked"), "G3 stock-not-deducted ord_1"),
     "confirmed, wrong quantity deducted": (change_first("deductions", lines={"lamp": 1}), "G3 wrong-stock ord_1"),
     "confirmed, shipment cancelled": (change_first("shipments", status="cancelled"), "G3 no-live-shipment ord_1"),
+    "confirmed, step still held": (change_first("steps", status="held"), "G3 step-not-applied ord_1"),
+    "confirmed, step compensated": (change_first("steps", status="compensated"), "G3 step-not-applied ord_1"),
+    "rejected, step not compensated": (change_row("steps", 1, status="applied"), "G4 step-not-compensated ord_2"),
+    "abandoned, step not compensated": (make_naive(), "G4 step-not-compensated ord_3"),
     "rejected, charge not refunded": (change_row("charges", 1, refunded_minor=0), "G4 charge-not-refunded ord_2"),
     "rejected, stock not restocked": (change_row("deductions", 1, status="deducted"), "G4 stock-not-released ord_2"),
     "rejected, shipment not cancelled": (

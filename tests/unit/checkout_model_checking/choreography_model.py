@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from dockyard import ExecutionMode
 from dockyard.choreography import ActionRule, Publish, Rule
 from dockyard.participant.barrier import Operation
-from shop.checkout_events import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS
+from shop.checkout_steps import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS, STEPS
 from tests.shop_choreography import RULES
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.invariants import find_violation
@@ -64,9 +64,9 @@ ORDER_RULES = [
 ]
 RULE_SETS = (
     ServiceRules("order", {rule.on: rule for rule in ORDER_RULES}),
-    *map(_participant_rules, ("inventory", "payment", "shipping")),
+    *(_participant_rules(step.action.participant) for step in STEPS),
 )
-ORDER, PAYMENT = 0, 2
+ORDER, PAYMENT = 0, [rule_set.service for rule_set in RULE_SETS].index("payment")
 PARTICIPANTS = range(1, len(RULE_SETS))
 PLACED, ABORTED = (event.__name__ for event in INITIAL_EVENTS)
 # Each service has one stream for its checkout events. Placed orders have an additional stream.

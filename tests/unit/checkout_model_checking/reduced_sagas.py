@@ -1,37 +1,38 @@
 """The production saga definitions, reduced to two participants and few attempts for model checking."""
 
-from collections.abc import Collection
 from dataclasses import replace
 
-from dockyard.saga.definition import RetryPolicy, SagaPlan, StepKind
+from dockyard.saga.calls import RemoteCall
+from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepKind
 from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
-
-# Inventory behaves like shipping. One participant that calls a provider and one that does not are enough.
-OMITTED_STEPS = frozenset({"deduct-stock", "restock", "hold-stock", "confirm-stock", "prepare-stock", "commit-stock"})
+from tests.unit.checkout_model_checking.network_model import PARTICIPANTS
 
 
-def reduce_saga(
-    saga: SagaPlan, attempts: int = 1, pivot_attempts: int = 2, without: Collection[str] = OMITTED_STEPS
-) -> SagaPlan:
-    """Return a smaller copy of a saga for model checking, without the steps in `without` and with fewer attempts."""
+def _is_modelled(step: Step) -> bool:
+    """One participant that calls a provider and one that does not are enough. The others behave like shipping."""
+    return not isinstance(step.do, RemoteCall) or step.do.action.participant in PARTICIPANTS
+
+
+def reduce_saga(saga: SagaPlan, attempts: int = 1, pivot_attempts: int = 2) -> SagaPlan:
+    """Return a smaller copy of a saga for model checking, with two participants and fewer attempts."""
     step_retry, pivot_retry = RetryPolicy(attempts_max=attempts), RetryPolicy(attempts_max=pivot_attempts)
     return SagaPlan(
         saga.name,
         tuple(
             replace(step, retry=pivot_retry if step.kind is StepKind.PIVOT else step_retry, undo_retry=step_retry)
             for step in saga.steps
-            if step.name not in without
+            if _is_modelled(step)
         ),
     )
 
 
 def with_two_attempts(saga: SagaPlan) -> SagaPlan:
-    """Return a saga reduced for model checking, without its inventory steps and with two attempts per step."""
+    """Return a saga reduced for model checking, with two attempts per step."""
     return reduce_saga(saga, attempts=2)
 
 
 def with_one_attempt(saga: SagaPlan) -> SagaPlan:
-    """Return a saga reduced for model checking, without its inventory steps and with one attempt per step."""
+    """Return a saga reduced for model checking, with one attempt per step."""
     return reduce_saga(saga, pivot_attempts=1)
 
 

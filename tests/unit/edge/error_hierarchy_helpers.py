@@ -4,9 +4,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from dockyard.errors import DockyardError
+from shop.service_names import SERVICE_NAMES
 
 # The packages that run in servers. Errors defined by the CLI or the tests never reach a client.
-SERVER_PACKAGES = frozenset({"dockyard", "order", "payment", "inventory", "shipping", "psp"})
+SERVER_PACKAGES = frozenset({"dockyard", *SERVICE_NAMES})
 
 
 def walk_subclasses(root: type[Exception]) -> Iterator[type[Exception]]:

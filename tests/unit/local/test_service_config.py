@@ -16,7 +16,7 @@ from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS
 from dockyard_cli.local.process_specs import POSTGRES_PORT, REDIS_PORT, inherited_environ, service_spec
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, check_no_overrides, process_environ, service_environ
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
-from shop.service_names import SERVICE_NAMES
+from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.fakes.manual_clock import ManualClock
 from tests.shop_system import SERVICES, SHOP
 
@@ -75,7 +75,7 @@ def test_each_pair_of_peers_shares_its_own_secret() -> None:
     environ = {name: service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in SERVICE_NAMES}
     secrets = json.loads(environ["order"]["DOCKYARD_ORDER_PEER_SECRETS"])
     assert len(set(secrets.values())) == 3
-    for name in ("inventory", "payment", "shipping"):
+    for name in PARTICIPANTS:
         assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_PEER_SECRETS"]) == {"order": secrets[name]}
         assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_CALLERS"]) == ["order"]
     assert "DOCKYARD_ORDER_CALLERS" not in environ["order"]

@@ -66,6 +66,18 @@ def test_one_declaration_compiles_to_all_three_protocols() -> None:
     )
 
 
+def test_requests_are_built_in_order_without_running_the_saga() -> None:
+    booking = Saga("book-trip", input=Trip)
+    room = booking.step(ROOM, request)
+    booking.step(SEAT, lambda run: Trip(run.id))
+    booking.pivot(confirm_trip)
+    assert booking.build_requests("trip_1", Trip("X1")) == [(ROOM, Trip("X1")), (SEAT, Trip("trip_1"))]
+
+    booking.step(VISA, lambda run: Trip(str(run[room])))
+    with pytest.raises(LookupError, match="reserve-room has no result"):
+        booking.build_requests("trip_1", Trip())
+
+
 def test_second_call_of_an_action_has_its_own_idempotency_key() -> None:
     booking = Saga("book-trip", input=Trip)
     booking.step(SEAT, request)

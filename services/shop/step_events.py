@@ -1,0 +1,49 @@
+"""Base classes for the checkout events of a participant that uses Pydantic models instead of a .proto file.
+
+They have the same fields as the other participants' events in proto/shop/events/v1/events.proto.
+"""
+
+from functools import partial
+from typing import Annotated
+
+from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
+from google.protobuf.message import Message
+from google.protobuf.timestamp_pb2 import Timestamp
+from pydantic import BaseModel, GetCoreSchemaHandler
+from pydantic_core import CoreSchema, core_schema
+
+from shop.events.v1.events_pb2 import Checkout
+
+
+class ProtobufJson:
+    """An annotation that lets a Pydantic field hold a protobuf message, in the message's JSON form on the wire."""
+
+    def __get_pydantic_core_schema__(self, message_type: type[Message], handler: GetCoreSchemaHandler) -> CoreSchema:
+        def parse(value: object) -> Message:
+            if isinstance(value, message_type):
+                return value
+            try:
+                return ParseDict(value, message_type(), ignore_unknown_fields=True)  # type: ignore[arg-type]
+            except (ParseError, TypeError):
+                # The parser's own message quotes the input, which may be sensitive.
+                raise ValueError(f"not a valid {message_type.__name__}") from None
+
+        to_json = partial(MessageToDict, preserving_proto_field_name=True)
+        serializer = core_schema.plain_serializer_function_ser_schema(to_json, when_used="json")
+        return core_schema.no_info_before_validator_function(parse, core_schema.any_schema(), serialization=serializer)
+
+
+class StepCompleted(BaseModel):
+    """An event that reports a completed step, and passes the order's data on to the next service."""
+
+    checkout: Annotated[Checkout, ProtobufJson()]
+    at: Annotated[Timestamp, ProtobufJson()]
+
+
+class StepFailed(BaseModel):
+    """An event that reports a rejected or compensated step, with the reason why the checkout failed."""
+
+    order_id: str
+    code: str
+    message: str
+    at: Annotated[Timestamp, ProtobufJson()]
