@@ -218,6 +218,10 @@ test-clients: $(STAMP) ## Generate and test Go and TypeScript clients; needs tho
 test-drills: $(STAMP) ## Run a short version of every drill, with its control group
 	$(BIN)/python -m pytest tests/e2e/drill_checks.py $(ARGS)
 
+.PHONY: test-participant
+test-participant: $(STAMP) ## Add a checkout participant to a copy of the shop, and run the whole contract suite there
+	$(BIN)/python -m pytest --capture=no tests/new_participant/full_suite_checks.py $(ARGS)
+
 .PHONY: test-keycloak
 test-keycloak: $(STAMP) ## Test the shop with tokens from a real Keycloak, including a key rotation; needs Java and Maven
 	$(BIN)/python -m pytest -rs tests/e2e/access/keycloak_checks.py $(ARGS)

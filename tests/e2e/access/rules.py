@@ -65,8 +65,10 @@ _STOCK_METHODS = _methods(_INVENTORY, "CreateProducts GetProduct ListProducts Re
 
 # The rules by service, listener and operation.
 RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
-    # What the framework serves for every participant. The entries below replace these.
-    **{(name, "HTTP"): _PARTICIPANT for name in PARTICIPANTS},
+    # What a participant serves when it has just been generated. The entries below replace these.
+    **{
+        (name, "HTTP"): {**_PARTICIPANT, "GET /v1/items/{item}": Rule("user", f"staff:{name}")} for name in PARTICIPANTS
+    },
     **{(name, "gRPC"): _GRPC_TOOLS for name in PARTICIPANTS},
     **{(name, "internal gRPC"): _PARTICIPANT_INTERNAL for name in PARTICIPANTS},
     ("order", "HTTP"): {
