@@ -3,8 +3,9 @@
 They have the same fields as the other participants' events in proto/shop/events/v1/events.proto.
 """
 
+from contextlib import suppress
 from functools import partial
-from typing import Annotated
+from typing import Annotated, Any
 
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 from google.protobuf.message import Message
@@ -19,14 +20,14 @@ class ProtobufJson:
     """An annotation that lets a Pydantic field hold a protobuf message, in the message's JSON form on the wire."""
 
     def __get_pydantic_core_schema__(self, message_type: type[Message], handler: GetCoreSchemaHandler) -> CoreSchema:
-        def parse(value: object) -> Message:
+        def parse(value: Any) -> Message:
             if isinstance(value, message_type):
                 return value
-            try:
-                return ParseDict(value, message_type(), ignore_unknown_fields=True)  # type: ignore[arg-type]
-            except (ParseError, TypeError):
-                # The parser's own message quotes the input, which may be sensitive.
-                raise ValueError(f"not a valid {message_type.__name__}") from None
+            # The parser's own errors quote the input, which may be sensitive.
+            with suppress(ParseError):
+                if isinstance(value, str if message_type is Timestamp else dict):
+                    return ParseDict(value, message_type(), ignore_unknown_fields=True)
+            raise ValueError(f"not a valid {message_type.__name__}")
 
         to_json = partial(MessageToDict, preserving_proto_field_name=True)
         serializer = core_schema.plain_serializer_function_ser_schema(to_json, when_used="json")
