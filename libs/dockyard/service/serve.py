@@ -157,7 +157,7 @@ async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
     if service.metadata is None or service.migrations is None:
         raise InvalidSettingsError("to generate a migration, pass `metadata` and `migrations` to `Service`")
     path = await create_revision(load_database_url(service.settings), service.metadata, service.migrations, message)
-    sys.stdout.write(f"wrote {path}; review it before you migrate\n")
+    sys.stdout.write(f"{path}\n")
 
 
 def _start(service: ServiceDefinition[S]) -> int:

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dockyard_cli.options_and_output import exit_codes_help, print_stderr
+from dockyard_cli.options_and_output import JsonOption, exit_codes_help, print_result, print_stderr
 from dockyard_cli.system import System
 
 
@@ -20,6 +20,7 @@ def register(app: typer.Typer) -> None:
 def new(
     service: Annotated[str, typer.Argument(help="Name of the service.")],
     message: Annotated[str, typer.Argument(help='What the migration does, such as "add rooms".')],
+    as_json: JsonOption = False,
 ) -> None:
     """Write the migration from a service's existing migrations to its SQLAlchemy models.
 
@@ -36,5 +37,10 @@ def new(
     print_stderr("starting a temporary database")
     with temporary_platform(options) as platform:
         command = [sys.executable, "-P", "-m", "dockyard", system.services[service].package, "revision", message]
-        code = subprocess.call(command, env=os.environ | platform.environment(service))
-    raise typer.Exit(code)
+        environ = os.environ | platform.environment(service)
+        result = subprocess.run(command, env=environ, stdout=subprocess.PIPE, text=True, check=False)
+    if result.returncode:
+        raise typer.Exit(result.returncode)
+    # The path is the last line. The service's own code may have printed others.
+    path = result.stdout.splitlines()[-1]
+    print_result({"service": service, "path": path}, as_json, lambda: f"wrote {path}; review it before you migrate")

@@ -4,6 +4,7 @@ It differs from `python -m dockyard PACKAGE` in three ways. It records the sourc
 reports an import error in one line, and migrates the database, which saves starting a second interpreter.
 """
 
+import gc
 import signal
 import sys
 from collections.abc import Callable, Sequence
@@ -12,6 +13,8 @@ from io import TextIOWrapper
 from pathlib import Path
 from types import ModuleType
 from typing import TextIO
+
+STARTUP_GC_THRESHOLD = 1_000_000
 
 
 class _RecordingFinder:
@@ -34,6 +37,8 @@ def _main(home_path: str, name: str) -> int:
     # The output of `print` goes to a file, where it would otherwise appear late.
     assert isinstance(sys.stdout, TextIOWrapper)
     sys.stdout.reconfigure(line_buffering=True)
+    # Imports create many objects and almost no garbage. The service sets its own thresholds once it is ready.
+    gc.set_threshold(STARTUP_GC_THRESHOLD)
     import asyncio
 
     from dockyard.service import serve

@@ -161,7 +161,8 @@ def check_error_at_first_start(project: Project) -> None:
 
 
 def check_new_migration_is_applied(project: Project) -> None:
-    project.run(MIGRATE_NEW)
+    project.run(f"{MIGRATE_NEW} --json 2>/dev/null")
+    assert "stars" in Path(json.loads(project.read("run"))["path"]).read_text()
     project.expect("hotels is serving", 2)
     eventually(lambda: project.request("hotels", "PUT", "/hotels/ritz", json={"price": 1, "rooms": 1}))
 
