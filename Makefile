@@ -255,7 +255,7 @@ test-example: $(STAMP) wheel ## Install the wheel into an empty environment, and
 	@wheel=$$(ls -t dist/dockyard-*.whl | head -n 1) && \
 	  hash=$$($(BIN)/python -m pip hash $$wheel | tail -n 1) && \
 	  echo "./$$wheel[testing] $$hash" > $(EXAMPLE)/wheel.txt
-	$(INSTALL) --python $(EXAMPLE) --compile-bytecode -r $(EXAMPLE)/wheel.txt -c requirements/dev.txt
+	$(INSTALL) --python $(EXAMPLE) -r $(EXAMPLE)/wheel.txt -c requirements/dev.txt
 	@ln -s ../servers $(EXAMPLE)/servers
 	DOCKYARD_EXAMPLE_VENV=$(CURDIR)/$(EXAMPLE) $(BIN)/python -m pytest --capture=no \
 	  tests/examples/wheel_checks.py tests/examples/generator_checks.py $(ARGS)

@@ -29,7 +29,7 @@ class Project:
         self.address = DOCUMENTED_ADDRESS
         ignored = ("PYTHON", "PYTEST", "MAKE", "MFLAGS", "ARGS", "DOCKYARD", "VIRTUAL_ENV")
         self.environ = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
-        self.environ["DOCKYARD_HOME"] = str(parent / "home")
+        self.environ |= {"DOCKYARD_HOME": str(parent / "home"), "PIP_COMPILE": "false"}
 
     def run(self, command: str) -> str:
         # As the README says: if the default port is busy, use the address that `make up` has printed.

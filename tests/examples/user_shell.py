@@ -26,6 +26,8 @@ class UserShell:
             # The Python from which the tests' own environment was created, without that environment's packages.
             "PATH": f"{Path(sys.base_prefix) / 'bin'}{os.pathsep}{os.environ['PATH']}",
             "DOCKYARD_HOME": str(directory / "home"),
+            # Compiling every installed module would take most of the installation's time, and few of them are used.
+            "PIP_COMPILE": "false",
             "no_proxy": f"127.0.0.1,{os.environ.get('no_proxy', '')}",
         }
 
