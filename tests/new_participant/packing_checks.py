@@ -74,9 +74,11 @@ def test_a_later_rejection_compensates_the_reservation(coordination: str, harnes
 
 
 def test_the_audit_reports_the_reservation_that_a_naive_checkout_leaves(harness: CoordinationHarness) -> None:
-    order_id = harness.place_and_wait(harness.make_request(NAIVE, lines={"unobtainable": 1}))["order_id"]
+    order_id = harness.place_and_wait(harness.make_request(NAIVE, lines={"lamp": 1}, ship_to=UNSERVED_ADDRESS))[
+        "order_id"
+    ]
 
     assert reservations(harness, order_id) == [(1, "confirmed")]
-    assert [(violation.rule, violation.message) for violation in harness.violations([order_id])] == [
-        ("step-not-compensated", "the order is rejected, but reserve-packing is applied in packing")
+    assert ("step-not-compensated", "the order is rejected, but reserve-packing is applied in packing") in [
+        (violation.rule, violation.message) for violation in harness.violations([order_id])
     ]

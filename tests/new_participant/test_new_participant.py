@@ -10,7 +10,7 @@ pytestmark = pytest.mark.sweep
 
 EDITED_FILES_MAX = 5
 # One case for each way to reach the new participant's compensation that `packing_checks.py` leaves out.
-CONTRACT_CASES = "rejected_by_inventory or cancelled_while_running or undo_before_do"
+CONTRACT_CASES = "rejected_by_payment or cancelled_while_running or undo_before_do"
 
 
 def test_five_edited_files_add_a_participant_to_every_mode(tmp_path: Path) -> None:
