@@ -20,12 +20,14 @@ class ProtobufJson:
     """An annotation that lets a Pydantic field hold a protobuf message, in the message's JSON form on the wire."""
 
     def __get_pydantic_core_schema__(self, message_type: type[Message], handler: GetCoreSchemaHandler) -> CoreSchema:
+        json_type: type[Any] = str if message_type is Timestamp else dict
+
         def parse(value: Any) -> Message:
             if isinstance(value, message_type):
                 return value
             # The parser's own errors quote the input, which may be sensitive.
             with suppress(ParseError):
-                if isinstance(value, str if message_type is Timestamp else dict):
+                if isinstance(value, json_type):
                     return ParseDict(value, message_type(), ignore_unknown_fields=True)
             raise ValueError(f"not a valid {message_type.__name__}")
 
