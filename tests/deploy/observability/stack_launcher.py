@@ -13,7 +13,7 @@ import httpx
 
 from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
-from tests.deploy.external_tools import listening_probe, run_process
+from tests.deploy.external_tools import eventually, listening_probe, run_process
 
 ROOT = Path(__file__).parents[3]
 CONFIG_DIR = ROOT / "deploy" / "observability"
@@ -111,6 +111,7 @@ class PrometheusClient:
 def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[PrometheusClient]:
     """Run Prometheus with the platform's alert rules, scraping the services at `addresses`, and yield a client.
 
+    Prometheus has scraped every service once by then, so it sees each later increase of a counter.
     To keep the tests short, it scrapes every second and alerts fire without a pending period.
     """
     files = Path(shutil.copytree(CONFIG_DIR, directory / "prometheus"))
@@ -129,7 +130,10 @@ def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[Pr
         run_process(command, directory / "prometheus.log", listening_probe(port)),
         httpx.Client(base_url=f"http://{HOST}:{port}", timeout=60, trust_env=False) as api,
     ):
-        yield PrometheusClient(api)
+        prometheus = PrometheusClient(api)
+        assert eventually(lambda: api.get("/-/ready").is_success), "Prometheus is not ready"
+        assert eventually(lambda: len(prometheus.get("query", query="up")["result"]) >= len(addresses))
+        yield prometheus
 
 
 def _rewrite(path: Path, change: Callable[[str], str]) -> None:
