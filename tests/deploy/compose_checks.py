@@ -189,7 +189,7 @@ def test_upgrade_and_rollback_under_load(docker: DockerCli, next_version: str, t
             roll_out(project, "local")
         assert [item for summary in summaries for item in find_failures(summary)] == []
         audit = project.run_cli("audit", "--settle-seconds", "90")
-        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
+        assert (audit["violations"], audit["checked"]["parked_orders"]) == (0, 0), audit["violation_details"]
         assert audit["checked"]["orders"] >= ORDERS * len(summaries)
 
 
@@ -213,7 +213,7 @@ def test_backup_taken_under_load_can_be_restored(docker: DockerCli, tmp_path: Pa
         may_change = "SELECT has_table_privilege('shop_order', 'events', 'UPDATE, DELETE, TRUNCATE')"
         assert project.compose("exec", "-T", "postgres", "psql", "-Atc", may_change, "shop_order", "postgres") == "f\n"
         audit = project.run_cli("audit", "--settle-seconds", "90")
-        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
+        assert (audit["violations"], audit["checked"]["parked_orders"]) == (0, 0), audit["violation_details"]
         assert audit["checked"]["orders"] <= ordered
         with background_orders(project, tmp_path) as summaries:
             pass
