@@ -25,6 +25,7 @@ def new(
     """Write the migration from a service's existing migrations to its SQLAlchemy models.
 
     Uses Alembic's autogenerate on a temporary database, so no platform needs to be running. Review the new file.
+    If the models have not changed, the migration is empty, and you can write a data migration into it.
     `dockyard up` and `dockyard restart` apply it, and a running `dockyard dev` does so at once.
     """
     from dockyard_cli.local.options import PlatformOptions
@@ -33,6 +34,8 @@ def new(
     system = System.find()
     if service not in system.services:
         raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
+    if not message.strip():
+        raise typer.BadParameter('the message is empty: say what the migration does, such as "add rooms"')
     options = PlatformOptions(services=(service,), provision_only=True, migrate=False, system=system)
     print_stderr("starting a temporary database")
     with temporary_platform(options) as platform:

@@ -125,7 +125,7 @@ async def test_generated_migrations_create_the_models_tables(make_database: Data
     lamps.append_column(Column("colour", Text(collation="C")))
     assert [change[0] for change in await find_schema_differences(url, lamps.metadata, directory)] == ["add_column"]
 
-    second = await create_revision(url, lamps.metadata, directory, "add colour")
+    second = await create_revision(url, lamps.metadata, directory, 'add """colour""" \\')
 
     assert [first.name, second.name] == ["v1_add_lamps.py", "v2_add_colour.py"]
     assert await find_schema_differences(url, lamps.metadata, directory) == []
