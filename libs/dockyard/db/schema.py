@@ -9,6 +9,8 @@ the oldest revision whose code still works. The database stores that value in th
 older code does not have the newer script.
 """
 
+import re
+import secrets
 from argparse import Namespace
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -89,6 +91,10 @@ class _History:
             raise SchemaMismatchError(
                 f"{found}, but this version needs {revisions[0]}: run `python -m dockyard {package} migrate`"
             )
+        if current not in revisions and 0 < _position(current) <= _position(revisions[0]):
+            raise SchemaMismatchError(
+                f"{found}, whose migration was deleted or replaced: restore that file, or use an empty database"
+            )
         if current not in revisions and oldest_code not in revisions:
             raise SchemaMismatchError(
                 f"{found}, which is incompatible with this version ({revisions[0]}): start a newer version"
@@ -119,6 +125,12 @@ _FRAMEWORK = _History("framework", Path(__file__).parents[1] / "migrations", "do
 _service_history = partial(_History, "service", version_table="alembic_version")
 
 
+def _position(revision: str) -> int:
+    """Return the position in its history that a revision id such as `v2_9f86d0` states, or 0 if it states none."""
+    match = re.fullmatch(r"v(\d+)(_[0-9a-f]+)?", revision)
+    return int(match[1]) if match else 0
+
+
 def require_migrations(service: str, directory: Path | None) -> None:
     """Raise `StartupError` if a service names a `migrations` directory that has no migrations yet."""
     if directory is not None and not _service_history(directory).read_scripts():
@@ -135,7 +147,8 @@ async def check_schema(database: Database, directory: Path | None, package: str 
         package: The service's package, for the command that the error message suggests.
 
     Raises:
-        SchemaMismatchError: If the schema is older than the code, or newer and incompatible with it.
+        SchemaMismatchError: If the schema is older than the code, is newer and incompatible with it, or comes from a
+            migration that was deleted.
         StartupError: If the server is not usable.
     """
     await database.check_server()
@@ -198,7 +211,10 @@ async def create_revision(url: str, metadata: MetaData, directory: Path, message
         history = _service_history(directory)
         (directory / "versions").mkdir(parents=True, exist_ok=True)
         config = history.configure(connection, target_metadata=metadata, **_comparison_options(connection, metadata))
-        command.revision(config, message, autogenerate=True, rev_id=f"v{len(history.read_scripts()) + 1}")
+        prefix = f"v{len(history.read_scripts()) + 1}"
+        config.set_main_option("file_template", f"{prefix}_%%(slug)s")
+        # The random part tells this migration from a deleted one that a database has already applied.
+        command.revision(config, message, autogenerate=True, rev_id=f"{prefix}_{secrets.token_hex(3)}")
         return Path(history.read_scripts()[0].path)
 
     return await _run_on_upgraded_schema(url, directory, write)

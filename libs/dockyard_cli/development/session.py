@@ -151,7 +151,7 @@ class DevelopmentSession:
         for name in affected:
             self._platform.start(name)
         for path in sorted(path for paths in self._applied_migrations.values() for path in paths if path in changed):
-            message = "was already applied, so this change does not reach the database: write a new migration"
+            message = "was already applied, so the database does not change: restore it and write a new migration"
             self._output.report(f"{self._relative(path)} {message}", "WARNING")
         for name in self._options.excepted:
             pending = list_migrations(name, self._system) - self._applied_migrations.get(name, set())

@@ -133,6 +133,21 @@ async def test_generated_migrations_create_the_models_tables(make_database: Data
     await _execute(url, "SELECT colour FROM lamps; SELECT FROM outbox")
 
 
+async def test_a_replaced_migration_is_not_taken_as_applied(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    url, empty_url, directory = await make_database("lamps"), await make_database("empty"), tmp_path / "migrations"
+    lamps = Table("lamps", MetaData(), Column("id", Integer, primary_key=True))
+    await create_revision(empty_url, lamps.metadata, directory, "add lamps")
+    applied = await create_revision(empty_url, lamps.metadata, directory, "first attempt")
+    await migrate(url, directory)
+
+    applied.unlink()
+    await create_revision(empty_url, lamps.metadata, directory, "second attempt")
+    await migrate(url, directory)
+
+    with pytest.raises(SchemaMismatchError, match=r"v2_\w+, whose migration was deleted or replaced"):
+        await _check(url, directory)
+
+
 async def test_service_process_generates_and_applies_a_migration(
     make_database: DatabaseFactory, tmp_path: Path
 ) -> None:
