@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import re
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,6 +12,7 @@ from dockyard.runtime.request_context import current_request
 from dockyard.validation import PAGE_TOKEN, TRANSACTION_ID
 
 PAGE_TOKEN_LENGTH_MAX = PAGE_TOKEN.max_length
+_URL_SAFE_BASE64 = re.compile(r"[A-Za-z0-9_-]+")
 PAGE_SIZE = 50
 """The default number of items on a page."""
 PAGE_SIZE_MAX = 200
@@ -58,8 +60,8 @@ def decode_page_token(token: str, *scope: str, is_key: Callable[[str], bool] = T
     if not token:
         return ""
     with suppress(binascii.Error, UnicodeDecodeError, ValueError):
-        if len(token) <= PAGE_TOKEN_LENGTH_MAX:
-            decoded = base64.b64decode(token + "=" * (-len(token) % 4), altchars=b"-_", validate=True).decode()
+        if len(token) <= PAGE_TOKEN_LENGTH_MAX and _URL_SAFE_BASE64.fullmatch(token):
+            decoded = base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)).decode()
             key = decoded.removeprefix(_scope_checksum(scope))
             if key != decoded and is_key(key):
                 return key

@@ -60,7 +60,7 @@ def test_generated_code_passes_ruff_whatever_its_name(file: Path, configuration:
         add_service(file, NewService(f"{letter}_name_with_28_characters_xx", role, grpc=True))
     if configuration == "this repository's":
         shutil.copy(ROOT / "pyproject.toml", file.parent)
-        (file.parent / "libs/dockyard").mkdir(parents=True)
+        (file.parent / "libs").symlink_to(ROOT / "libs")
     for command in (["check"], ["format", "--diff"]):
         subprocess.run([sys.executable, "-m", "ruff", *command, "--no-cache", "."], cwd=file.parent, check=True)
 
