@@ -95,7 +95,7 @@ def _describe_next_steps(name: str, caller: str, step: "SagaStepEdit | None") ->
         yield f"Add this import to {module}, and this step before the pivot of {step.saga}:"
         yield from ("", f"    {step.import_line}", f"    {step.step_line}", "")
         yield "If instances of the saga may be unfinished, add the step in a new version of the saga instead."
-    yield "If the system is running, stop it with `dockyard down` and start it again."
+    yield "If you started the system with `dockyard up`, stop it with `dockyard down` and start it again."
 
 
 def vendor(as_json: JsonOption = False) -> None:

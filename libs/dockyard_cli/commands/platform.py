@@ -320,6 +320,8 @@ def restart(
         raise InvalidRequestError(
             f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(system.services)}"
         )
+    if excepted := {*(which or ())} & {*platform.state.excepted}:
+        raise InvalidRequestError(f"you started {', '.join(sorted(excepted))} yourself (--except), so restart it there")
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
     callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
     names = which or callers_first[::-1]

@@ -217,6 +217,7 @@ def test_saga_waits_for_a_service_at_a_breakpoint(project: Project) -> None:
     dev = project.start(f"exec {DEV_EXCEPT} --port-offset {private_port_offset()} --json", "dev")
     project.expect('"event": ?"excepted"')
     project.expect('"event": ?"ready"', 2)
+    project.run("dockyard restart hotels 2>&1 | grep 'you started hotels yourself'")
 
     pdb = project.start(START_UNDER_PDB, "pdb")
     assert pdb.stdin is not None
