@@ -22,6 +22,9 @@ from dockyard.telemetry.tracing import child_span
 RECONNECT_BACKOFF_MS_MAX = 500
 # The time that one connection attempt may take, including the TLS and HTTP/2 handshakes.
 CONNECT_TIMEOUT_MS = 2_000
+# The minimum time between two DNS lookups, which a channel makes when a connection fails. With gRPC's default of 30
+# seconds, a replaced server would stay unreachable for that long.
+LOOKUP_INTERVAL_MS_MIN = 1_000
 
 R = TypeVar("R")
 
@@ -48,6 +51,7 @@ def create_channel(
         ("grpc.max_reconnect_backoff_ms", RECONNECT_BACKOFF_MS_MAX),
         # Despite its name, this option is the connect timeout (MIN_CONNECT_TIMEOUT in gRPC's connection backoff).
         ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS + breakpoint_ms),
+        ("grpc.dns_min_time_between_resolutions_ms", LOOKUP_INTERVAL_MS_MIN),
         *([("grpc.default_authority", first)] if others else ()),
     ]
     if certificates is None:
