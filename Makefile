@@ -28,6 +28,10 @@ DEPLOY_TOOLS := $(VENV)/deploy/bin/kubectl
 
 ACTIONLINT := $(VENV)/actionlint/bin/actionlint
 
+# The programs of the node that `make k8s-live` starts.
+KUBERNETES := $(VENV)/kubernetes/bin/kubelet
+KUBERNETES_VERSION := 1.34.3
+
 # What the pinned requirements support without a compiler. Python versions between these two work too.
 PLATFORMS := x86_64-manylinux_2_36 aarch64-manylinux_2_36 aarch64-apple-darwin
 PYTHON_VERSIONS := 3.11 3.14
@@ -126,6 +130,11 @@ $(DEPLOY_TOOLS): requirements/deploy.txt $(UV)
 
 $(ACTIONLINT): | $(UV)
 	@micromamba create --quiet --yes --override-channels --channel conda-forge --prefix $(CURDIR)/$(VENV)/actionlint actionlint
+
+$(KUBERNETES): | $(UV)
+	@echo "Installing Kubernetes into $(VENV)/kubernetes." >&2
+	@micromamba create --quiet --yes --override-channels --channel conda-forge --prefix $(CURDIR)/$(VENV)/kubernetes \
+	  $(foreach part,server node client,kubernetes-$(part)=$(KUBERNETES_VERSION)) etcd coredns cni-plugins
 
 $(PEERS): requirements/peers.txt $(UV)
 	@$(PYTHON) -m venv --clear --without-pip $(VENV)/peers
@@ -282,8 +291,11 @@ k8s-check: $(STAMP) $(DEPLOY_TOOLS) ## Build the Kubernetes overlays and check s
 	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_manifest_checks.py $(ARGS)
 
 .PHONY: k8s-live
-k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply, upgrade and roll back the overlays on a real API server; needs Go
-	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_live_checks.py $(ARGS)
+k8s-live: $(STAMP) ## Run the dev overlay in real pods, under load; needs root and Docker, or DOCKYARD_KUBE_CONTEXT
+	@if [ -z "$$DOCKYARD_KUBE_CONTEXT" ] && command -v micromamba >/dev/null; then \
+	  $(MAKE) --no-print-directory $(KUBERNETES); fi
+	PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin:$(CURDIR)/$(VENV)/kubernetes/lib/cni" \
+	  $(BIN)/python -m pytest -v -rs tests/deploy/kubernetes_live_checks.py $(ARGS)
 
 .PHONY: compose-test
 compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Test Docker Compose under load: upgrade, rollback, backup and restore

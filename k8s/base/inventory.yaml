@@ -92,6 +92,9 @@ kind: Service
 metadata: {name: inventory-grpc}
 spec:
   clusterIP: None
+  # While a name has no address, gRPC backs off for up to two minutes between lookups. So the name includes pods that
+  # are still starting, and the client connects as soon as one listens.
+  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: inventory}
   ports:
     - {name: grpc, port: 9113, targetPort: internal-grpc, appProtocol: kubernetes.io/h2c}

@@ -93,6 +93,9 @@ kind: Service
 metadata: {name: payment-grpc}
 spec:
   clusterIP: None
+  # While a name has no address, gRPC backs off for up to two minutes between lookups. So the name includes pods that
+  # are still starting, and the client connects as soon as one listens.
+  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: payment}
   ports:
     - {name: grpc, port: 9112, targetPort: internal-grpc, appProtocol: kubernetes.io/h2c}

@@ -8,8 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
-import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -31,6 +30,8 @@ from tests.deploy.compose_helpers import (
     DockerCli,
     DockerUnavailableError,
     compose_project,
+    find_failures,
+    repeat_in_background,
 )
 from tests.e2e.test_readme import quick_start_commands
 from tests.shop_system import SERVICES
@@ -148,38 +149,11 @@ def _has_at_least(items: Sequence[object], count: int) -> bool:
     return len(items) >= count
 
 
-@contextmanager
-def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
-    """Call `order` repeatedly in a thread for the duration of a `with` block, and yield the list of results.
-
-    The list is complete once the block has ended.
-    """
-    summaries: list[dict[str, Any]] = []
-    stop = threading.Event()
-
-    def orders() -> None:
-        while not stop.is_set():
-            summaries.append(order())
-
-    thread = threading.Thread(target=orders)
-    thread.start()
-    try:
-        yield summaries
-    finally:
-        stop.set()
-        thread.join()
-
-
 def roll_out(project: ComposeProject, version: str) -> None:
     """Deploy an image version to a Compose project, by migrating and replacing one service at a time."""
     project.environ["DOCKYARD_VERSION"] = version
     for service in SERVICES:
         project.replace(f"{service.name}-schema", service.name)
-
-
-def find_failures(summary: Mapping[str, Any]) -> list[str]:
-    """Return the failed requests and the unexpected order outcomes from the JSON output of `dockyard demo`."""
-    return [*summary["failed"], *summary["unexpected_outcomes"]]
 
 
 def test_upgrade_and_rollback_under_load(docker: DockerCli, next_version: str, tmp_path: Path) -> None:

@@ -5,7 +5,8 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -112,9 +113,7 @@ class ComposeProject:
 
             def is_complete() -> bool:
                 traces[:] = jaeger.get("/api/traces", params=search).raise_for_status().json()["data"]
-                return [{item["serviceName"] for item in trace["processes"].values()} for trace in traces] == [
-                    {*SERVICE_NAMES}
-                ]
+                return has_one_complete_trace(traces)
 
             assert wait_until(is_complete, SystemClock(), TRACE_TIMEOUT_SECONDS), (
                 f"Jaeger has no complete trace: {traces}"
@@ -194,6 +193,38 @@ def compose_project(docker: DockerCli, name: str, ports: tuple[int, int], **envi
         yield project
     finally:
         project.down()
+
+
+@contextmanager
+def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    """Call `order` repeatedly in a thread for the duration of a `with` block, and yield the list of results.
+
+    The list is complete once the block has ended.
+    """
+    summaries: list[dict[str, Any]] = []
+    stop = threading.Event()
+
+    def orders() -> None:
+        while not stop.is_set():
+            summaries.append(order())
+
+    thread = threading.Thread(target=orders)
+    thread.start()
+    try:
+        yield summaries
+    finally:
+        stop.set()
+        thread.join()
+
+
+def find_failures(summary: Mapping[str, Any]) -> list[str]:
+    """Return the failed requests and the unexpected order outcomes from the JSON output of `dockyard demo`."""
+    return [*summary["failed"], *summary["unexpected_outcomes"]]
+
+
+def has_one_complete_trace(traces: Sequence[Mapping[str, Any]]) -> bool:
+    """Return whether a search in Jaeger found exactly one trace, and it has spans of every service."""
+    return [{item["serviceName"] for item in trace["processes"].values()} for trace in traces] == [{*SERVICE_NAMES}]
 
 
 def _peak_bytes(container: str) -> int:

@@ -22,12 +22,6 @@ def cache_directory(name: str) -> Path:
     return directory
 
 
-def run_go(directory: Path, *command: str) -> str:
-    """Run a Go command at the lowest CPU priority and return its output."""
-    command = ("nice", "-n", "19", "go", *command)
-    return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, check=True).stdout
-
-
 def listening_probe(port: int) -> Callable[[], bool]:
     return lambda: not is_free(port)
 

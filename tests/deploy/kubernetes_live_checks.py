@@ -1,111 +1,195 @@
-"""Tests that apply the Kubernetes overlays to a real API server with controllers but no nodes.
+"""Tests of the dev overlay with running pods: first start, upgrade, rollback and deleted pods. Run `make k8s-live`.
 
-The first run builds Kubernetes, which takes up to an hour, so `make k8s-live` runs them and `make test` does not.
+They start their own node, or use the kubectl context in DOCKYARD_KUBE_CONTEXT. They share one installation.
 """
 
-import re
+import json
+import os
 import shutil
-from collections import Counter
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
+import httpx
 import pytest
 import yaml
 
-from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
+from shop.service_names import SERVICE_NAMES
+from tests.deploy.compose_helpers import (
+    ComposeProject,
+    DockerCli,
+    DockerUnavailableError,
+    find_failures,
+    has_one_complete_trace,
+    repeat_in_background,
+)
 from tests.deploy.external_tools import eventually
-from tests.deploy.kubernetes_control_plane import KubectlClient, build_binaries, run_cluster
+from tests.deploy.kubernetes_cluster import Cluster, find_missing_for_node, run_node
 
-# The number of pods per app after a rollout. The autoscaler keeps two of each service. The `tools` pods are the
-# `databases` Job and the audit.
-EXPECTED_PODS = {
-    "dev": {**dict.fromkeys((*SERVICE_NAMES, "postgres", "redis", "jaeger", "seed"), 1), "tools": 2},
-    "prod": dict.fromkeys(MESSAGING_SERVICES, 2),
+CONTEXT = os.environ.get("DOCKYARD_KUBE_CONTEXT", "")
+ORDERS = 300
+TIMEOUT = "--timeout=10m"
+# The images of the servers in the manifests, by Compose service.
+SERVER_IMAGES = {
+    "postgres": "docker.io/library/postgres",
+    "redis": "docker.io/library/redis",
+    "jaeger": "docker.io/jaegertracing/jaeger",
 }
-REPLICA_FIELDS = ("replicas", "updatedReplicas", "availableReplicas")
-
-
-@pytest.fixture(scope="module", params=EXPECTED_PODS)
-def overlay(request: pytest.FixtureRequest, k8s: Path) -> Path:
-    return k8s / "overlays" / str(request.param)
+FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
 
 
 @pytest.fixture(scope="module")
-def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubectlClient]:
-    """Yield a kubectl client for a test cluster to which a Kustomize overlay has been applied without warnings."""
-    if not shutil.which("go"):
-        pytest.skip("Go is not installed")
-    with run_cluster(build_binaries(), tmp_path_factory.mktemp("cluster")) as started:
-        if overlay.name == "prod":
-            create_secrets(started, overlay / "secrets")
-        started.kubectl("apply", "-k", overlay)
-        if overlay.name == "dev":
-            started.kubectl("create", "job", "now", "--from=cronjob/audit")
-        yield started
+def docker() -> DockerCli:
+    if missing := find_missing_for_node():
+        pytest.skip(f"a local node needs {', '.join(missing)}; or set DOCKYARD_KUBE_CONTEXT to use another cluster")
+    try:
+        client = DockerCli.find()
+    except DockerUnavailableError as error:
+        pytest.skip(str(error))
+    client.build()
+    return client
 
 
-def create_secrets(cluster: KubectlClient, directory: Path) -> None:
-    """Create the production Secrets as k8s/README.md describes."""
-    cluster.kubectl("apply", "-f", directory / "../../../base/namespace.yaml")
-    for name in MESSAGING_SERVICES:
-        cluster.kubectl("create", "secret", "generic", f"{name}-secrets", f"--from-file={directory / name}")
+@pytest.fixture(scope="module")
+def server_images(request: pytest.FixtureRequest) -> dict[str, str]:
+    """Return the image for each server on a local node. It is the one that Compose uses, which may be a stand-in."""
+    if CONTEXT:
+        return {}
+    project = ComposeProject(request.getfixturevalue("docker"), "dockyard-images", (81, 91))
+    project.compose("pull", "--policy=missing", *SERVER_IMAGES)
+    services = yaml.safe_load(project.compose("config"))["services"]
+    return {name: services[service]["image"] for service, name in SERVER_IMAGES.items()}
 
 
-def wait_for_pods(cluster: KubectlClient, pods: dict[str, int]) -> None:
-    """Mark Kubernetes pods as ready until each app has the number in `pods` and every rollout is done."""
-
-    def is_settled() -> bool:
-        cluster.mark_pods_ready()
-        counts = Counter(pod["metadata"]["labels"]["app.kubernetes.io/name"] for pod in cluster.get_all("pods"))
-        return counts == pods and all(
-            item["status"].get("observedGeneration") == item["metadata"]["generation"]
-            and {item["status"].get(field) for field in REPLICA_FIELDS} == {item["spec"]["replicas"]}
-            for item in cluster.get_all("deployments,statefulsets")
-        )
-
-    assert eventually(is_settled), cluster.kubectl("get", "all,events")
-
-
-def pod_versions(cluster: KubectlClient, service: str) -> set[tuple[str, str]]:
-    """Return the distinct pairs of image and ConfigMap name among a service's pods."""
-    containers = [
-        pod["spec"]["containers"][0] for pod in cluster.get_all("pods") if pod["metadata"]["name"].startswith(service)
-    ]
-    return {(item["image"], item["envFrom"][0]["configMapRef"]["name"]) for item in containers}
+@pytest.fixture(scope="module")
+def empty_cluster(request: pytest.FixtureRequest, server_images: dict[str, str]) -> Iterator[Cluster]:
+    if not CONTEXT:
+        images = ["dockyard:local", "dockyard-tools:local", *server_images.values()]
+        with run_node(request.getfixturevalue("docker"), images) as node:
+            yield node
+        return
+    cluster = Cluster(("kubectl", f"--context={CONTEXT}"))
+    if cluster.kubectl("get", "namespace/dockyard", "--ignore-not-found"):
+        pytest.fail(f"{CONTEXT} already has the namespace dockyard. These tests would change and then delete it.")
+    yield cluster
+    cluster.kubectl("delete", "namespace/dockyard", "--ignore-not-found", TIMEOUT)
 
 
-def test_pods_are_admitted_and_apply_is_idempotent(applied: KubectlClient, overlay: Path) -> None:
-    wait_for_pods(applied, EXPECTED_PODS[overlay.name])
-    assert applied.kubectl("diff", "-k", overlay) == ""
+@pytest.fixture(scope="module")
+def overlay(k8s: Path, server_images: dict[str, str]) -> Path:
+    """Return a copy of the dev overlay with the client pod, and with the images that the cluster has."""
+    directory = k8s / "overlays/dev"
+    shutil.copy(Path(__file__).with_name("kubernetes_client.yaml"), directory / "client.yaml")
+    with edit_overlay(directory) as kustomization:
+        kustomization["resources"].append("client.yaml")
+        for name, image in server_images.items():
+            new_name, _, tag = image.partition(":")
+            kustomization["images"].append({"name": name, "newName": new_name, "newTag": tag or "latest"})
+        # Kubernetes would try to pull an image whose tag is `latest`.
+        policy = {"op": "add", "path": "/spec/template/spec/containers/0/imagePullPolicy", "value": "IfNotPresent"}
+        kustomization["patches"] = [{"target": {"kind": "Deployment|StatefulSet"}, "patch": json.dumps([policy])}]
+    return directory
 
 
-def upgrade(cluster: KubectlClient, overlay: Path) -> None:
-    """Apply a Kustomize overlay after removing the Jobs of the previous version, because a Job is immutable."""
-    cluster.complete_job("databases")
-    cluster.kubectl("wait", "--for=delete", "job/databases", "--timeout=2m")
-    cluster.kubectl("delete", "job/seed", "--ignore-not-found", "--cascade=foreground")
+@pytest.fixture(scope="module")
+def cluster(empty_cluster: Cluster, overlay: Path) -> Cluster:
+    empty_cluster.kubectl("apply", "-k", overlay)
+    wait_for_rollout(empty_cluster)
+    empty_cluster.kubectl("wait", "--for=condition=Complete", "job/seed", TIMEOUT)
+    empty_cluster.kubectl("wait", "--for=condition=Ready", "pod/client", TIMEOUT)
+    return empty_cluster
+
+
+@contextmanager
+def edit_overlay(directory: Path) -> Iterator[dict[str, Any]]:
+    path = directory / "kustomization.yaml"
+    kustomization = yaml.safe_load(path.read_text())
+    yield kustomization
+    path.write_text(yaml.safe_dump(kustomization))
+
+
+def wait_for_rollout(cluster: Cluster) -> None:
+    cluster.kubectl("rollout", "status", "deployment", TIMEOUT)
+    cluster.kubectl("rollout", "status", "statefulset", TIMEOUT)
+
+
+def run_cli(cluster: Cluster, *arguments: str) -> dict[str, Any]:
+    """Run a `dockyard` command in the client pod, and return its JSON output."""
+    result = cluster.run("exec", "client", "--", "dockyard", *arguments, "--json")
+    return dict(json.loads(result.stdout)) if result.stdout else {"failed": [result.stderr], "unexpected_outcomes": []}
+
+
+@contextmanager
+def under_load(cluster: Cluster) -> Iterator[None]:
+    """Place orders over REST and gRPC during a `with` block, then check their outcomes and audit the databases."""
+    with repeat_in_background(lambda: run_cli(cluster, "demo", "--orders", str(ORDERS))) as summaries:
+        yield
+    assert [item for summary in summaries for item in find_failures(summary)] == []
+    assert {summary["finished"] for summary in summaries} == {ORDERS}
+    audit = run_cli(cluster, "audit", "--settle-seconds", "90")
+    assert (audit["violations"], audit["checked"]["parked_orders"]) == (0, 0), audit["violation_details"]
+    assert audit["checked"]["orders"] >= ORDERS * len(summaries)
+
+
+def pod_settings(cluster: Cluster) -> set[str]:
+    """Return the names of the ConfigMaps of the service pods that are not stopping."""
+    pods = cluster.get_all("pods", "--selector=app.kubernetes.io/component=service")
+    running = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    return {pod["spec"]["containers"][0]["envFrom"][0]["configMapRef"]["name"] for pod in running}
+
+
+def test_the_first_order_is_confirmed_and_found_in_jaeger(cluster: Cluster) -> None:
+    order = run_cli(cluster, "order", "place", "lamp=1")
+    assert order.get("status") == "confirmed", order
+    search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order["order_id"]})}
+    url = str(httpx.URL("http://jaeger:16686/api/traces", params=search))
+
+    def find_traces() -> list[dict[str, Any]]:
+        return list(json.loads(cluster.kubectl("exec", "client", "--", "python3", "-c", FETCH, url))["data"])
+
+    assert eventually(lambda: has_one_complete_trace(find_traces())), find_traces()
+
+
+def test_applying_again_changes_no_workload(cluster: Cluster, overlay: Path) -> None:
+    def generations() -> dict[str, int]:
+        workloads = cluster.get_all("deployments,statefulsets")
+        return {item["metadata"]["name"]: item["metadata"]["generation"] for item in workloads}
+
+    before = generations()
     cluster.kubectl("apply", "-k", overlay)
+    assert generations() == before
 
 
-def test_upgrade_replaces_every_pod_and_can_be_rolled_back(applied: KubectlClient, overlay: Path) -> None:
-    pods = EXPECTED_PODS[overlay.name]
-    wait_for_pods(applied, pods)
-    before = pod_versions(applied, "payment")
-    upgraded = Path(shutil.copytree(overlay, overlay.with_name(f"{overlay.name}-next"))) / "kustomization.yaml"
-    changed = yaml.safe_load(re.sub(r"newTag: [\w.]+", "newTag: next", upgraded.read_text()))
-    setting = {"name": "payment", "behavior": "merge", "literals": ["DOCKYARD_PAYMENT_LOG_LEVEL=debug"]}
-    changed["configMapGenerator"].append(setting)
-    upgraded.write_text(yaml.safe_dump(changed))
+def test_the_api_server_accepts_the_prod_overlay_without_warnings(cluster: Cluster, k8s: Path) -> None:
+    cluster.kubectl("apply", "--dry-run=server", "-k", k8s / "overlays/prod")
 
-    upgrade(applied, upgraded.parent)
-    wait_for_pods(applied, pods)
-    ((image, settings),) = pod_versions(applied, "payment")
-    assert image.endswith("dockyard:next") and (image, settings) not in before
 
-    applied.kubectl("rollout", "undo", "deployment/payment", warning="future 'kubectl apply' operations")
-    wait_for_pods(applied, pods)
-    assert pod_versions(applied, "payment") == before
+def test_upgrade_and_rollback_under_load(cluster: Cluster, overlay: Path) -> None:
+    before = pod_settings(cluster)
+    with edit_overlay(overlay) as kustomization:
+        kustomization["configMapGenerator"] += [
+            {"name": name, "behavior": "merge", "literals": [f"DOCKYARD_{name.upper()}_LOG_LEVEL=warning"]}
+            for name in SERVICE_NAMES
+        ]
+    with under_load(cluster):
+        cluster.kubectl("apply", "-k", overlay)
+        wait_for_rollout(cluster)
+        assert pod_settings(cluster).isdisjoint(before)
+        cluster.kubectl("rollout", "undo", *(f"deployment/{name}" for name in SERVICE_NAMES))
+        wait_for_rollout(cluster)
+        assert pod_settings(cluster) == before
 
-    upgrade(applied, overlay)
-    wait_for_pods(applied, pods)
-    assert applied.kubectl("diff", "-k", overlay) == ""
+
+def test_deleted_pods_lose_no_order(cluster: Cluster) -> None:
+    with under_load(cluster):
+        for name in ("payment", "order", "redis", "postgres"):
+            selector = f"--selector=app.kubernetes.io/name={name}"
+            cluster.kubectl("delete", "pods", selector, TIMEOUT)
+            cluster.kubectl("wait", "--for=create", "pods", selector, TIMEOUT)
+            cluster.kubectl("wait", "--for=condition=Ready", "pods", selector, TIMEOUT)
+
+
+def test_the_nightly_audit_passes(cluster: Cluster) -> None:
+    cluster.kubectl("create", "job", "now", "--from=cronjob/audit")
+    cluster.kubectl("wait", "--for=condition=Complete", "job/now", TIMEOUT)

@@ -52,6 +52,8 @@ PEAK_MEMORY_MIB = {
 }
 MIGRATION_PEAK_MEMORY_MIB = 121
 PEAK_SHARE_MAX = 0.7
+# What the control plane, DNS and network pods of a kind cluster request.
+KIND_SYSTEM_MILLICORES = 950
 # The checkov findings that are accepted, with the reason for each.
 ACCEPTED_FINDINGS = {
     "CKV_K8S_11": "no CPU limits: throttling pauses the event loop during a request, even if the node is idle",
@@ -192,6 +194,17 @@ def test_pods_have_resource_limits_and_no_cluster_access(manifests: Sequence[Man
             resources = container["resources"]
             assert resources["requests"]["memory"] == resources["limits"]["memory"], name
             assert "cpu" in resources["requests"], name
+
+
+@pytest.mark.parametrize("overlay", ["dev", "project-dev"])
+def test_a_rollout_of_the_dev_overlay_fits_on_two_cpus(tree: Path, overlay: str) -> None:
+    manifests = load_manifests(tree / f"{overlay}.yaml")
+    millicores = {
+        name: max(int(item["resources"]["requests"]["cpu"].removesuffix("m")) for item in containers(pod))
+        for name, pod in pod_templates(manifests).items()
+    }
+    replacements = sum(millicores[name] for name in service_deployments(manifests))
+    assert KIND_SYSTEM_MILLICORES + sum(millicores.values()) + replacements <= 2000
 
 
 def test_memory_limits_leave_headroom_above_measured_peaks(manifests: Sequence[Manifest]) -> None:

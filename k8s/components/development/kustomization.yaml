@@ -7,6 +7,12 @@ kind: Component
 resources:
   - servers.yaml
   - psp.yaml
+patches:
+  # Small CPU requests let a rollout fit on a node with two CPUs. They do not limit what a pod can use.
+  - target: {kind: Deployment, labelSelector: app.kubernetes.io/component=service}
+    patch: |
+      - {op: replace, path: /spec/template/spec/initContainers/0/resources/requests/cpu, value: 25m}
+      - {op: replace, path: /spec/template/spec/containers/0/resources/requests/cpu, value: 25m}
 configMapGenerator:
   - name: payment
     behavior: merge

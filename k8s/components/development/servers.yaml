@@ -14,7 +14,13 @@ spec:
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
-        {runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        # Otherwise each start would make the data directory writable for the group, and PostgreSQL refuses that.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: postgres
           image: docker.io/library/postgres:17-bookworm
@@ -35,7 +41,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 512Mi}}
+          resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 512Mi}}
           readinessProbe: &probe
             exec: {command: [pg_isready, --quiet, --host=127.0.0.1, --username=postgres]}
             timeoutSeconds: 5
@@ -84,7 +90,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
+          resources: {requests: {cpu: 50m, memory: 192Mi}, limits: {memory: 192Mi}}
           # Without a password the response is NOAUTH, which still shows that the server is up.
           readinessProbe: &probe {exec: {command: [redis-cli, ping]}, timeoutSeconds: 5}
           livenessProbe: {<<: *probe, periodSeconds: 10, failureThreshold: 6}

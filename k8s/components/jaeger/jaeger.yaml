@@ -26,7 +26,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 512Mi}}
+          resources: {requests: {cpu: 50m, memory: 512Mi}, limits: {memory: 512Mi}}
           readinessProbe: &probe {httpGet: {path: /api/services, port: http}, timeoutSeconds: 5}
           livenessProbe: {<<: *probe, periodSeconds: 10, failureThreshold: 6}
           volumeMounts:
