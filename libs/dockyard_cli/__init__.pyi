@@ -16,6 +16,8 @@ from .local.health_metrics import ReplicaLeaseMetrics as ReplicaLeaseMetrics
 from .local.health_metrics import fetch_health as fetch_health
 from .local.options import PlatformOptions as PlatformOptions
 from .local.platform import LocalPlatform as LocalPlatform
+from .local.redis_sentinel import SentinelGroup as SentinelGroup
+from .local.redis_sentinel import run_sentinel_group as run_sentinel_group
 from .local.temp_platform import temporary_platform as temporary_platform
 from .options_and_output import EXIT_FAILED as EXIT_FAILED
 from .options_and_output import EXIT_PENDING as EXIT_PENDING

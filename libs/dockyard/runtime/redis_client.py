@@ -14,10 +14,13 @@ from urllib.parse import parse_qsl, urlsplit
 
 from redis import exceptions
 from redis.asyncio import BlockingConnectionPool, Redis
+from redis.asyncio.connection import AbstractConnection, parse_url
 from redis.asyncio.retry import Retry
+from redis.asyncio.sentinel import SentinelConnectionPool, SentinelManagedConnection, SentinelManagedSSLConnection
 from redis.backoff import NoBackoff
 
 from dockyard.errors import StartupError
+from dockyard.runtime import redis_sentinel
 from dockyard.runtime.clock import Clock, SystemClock
 
 TIMEOUT_SECONDS = 15.0
@@ -30,7 +33,8 @@ VERSION_MIN = (6, 2)
 # redis-py lets a URL override any argument, including the timeouts and the response format that we depend on.
 URL_OPTIONS = ("db", "username", "password", "protocol", "client_name")
 URL_FORMS = (
-    "redis://USER:PASSWORD@HOST:PORT/DATABASE_NUMBER, rediss://… for TLS, or unix:///PATH;"
+    "redis://USER:PASSWORD@HOST:PORT/DATABASE_NUMBER, rediss://… for TLS, unix:///PATH,"
+    f" or {redis_sentinel.URL_FORM};"
     " a password's / ? # @ [ ] are written %2F %3F %23 %40 %5B %5D"
 )
 # Error replies of a correctly configured server that is full, busy or failing over.
@@ -46,13 +50,20 @@ class _MaxAgeRedisConnectionPool(BlockingConnectionPool):
         self._age_clock = clock
         self._connected_at: dict[object, float] = {}
 
-    async def get_connection(self, *args: Any, **options: Any) -> Any:
-        connection = await super().get_connection(*args, **options)  # type: ignore[no-untyped-call]
+    async def ensure_connection(self, connection: AbstractConnection) -> None:
         now = self._age_clock.monotonic()
         if now - self._connected_at.setdefault(connection, now) > CONNECTION_AGE_SECONDS_MAX:
             self._connected_at[connection] = now
             await connection.disconnect(nowait=True)
-        return connection
+        await super().ensure_connection(connection)
+
+
+class _SentinelPool(_MaxAgeRedisConnectionPool, SentinelConnectionPool):
+    """A bounded connection pool whose connections ask the sentinels for the primary whenever they connect."""
+
+    async def aclose(self) -> None:
+        await super().aclose()
+        await self.sentinel_manager.aclose()
 
 
 def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clock | None = None) -> Redis:
@@ -61,7 +72,7 @@ def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clo
     The client never retries a command, because only the caller knows whether that is safe.
 
     Args:
-        url: A `redis://`, `rediss://` or `unix://` URL.
+        url: A `redis://`, `rediss://`, `unix://`, `redis+sentinel://` or `rediss+sentinel://` URL.
         timeout_seconds: Limit for a response, and for the wait for a pooled connection. It must be longer than any
             blocking read.
         clock: Measures the age of connections. Defaults to the system clock.
@@ -69,23 +80,49 @@ def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clo
     Raises:
         StartupError: If the URL is malformed or has an unsupported option. The message never contains the password.
     """
+    options = {
+        "clock": clock or SystemClock(),
+        "max_connections": CONNECTIONS_MAX,
+        "timeout": timeout_seconds,
+        "socket_timeout": timeout_seconds,
+        "socket_connect_timeout": min(timeout_seconds, CONNECT_TIMEOUT_SECONDS),
+        # With no retries, the only effect of `retry_on_error` is that the connection is closed.
+        "retry": Retry(NoBackoff(), 0),
+        "retry_on_error": [exceptions.ReadOnlyError],
+    }
+    pool: _MaxAgeRedisConnectionPool
     try:
-        _check_url(url)
-        pool = _MaxAgeRedisConnectionPool.from_url(
-            url,
-            clock=clock or SystemClock(),
-            max_connections=CONNECTIONS_MAX,
-            timeout=timeout_seconds,
-            socket_timeout=timeout_seconds,
-            socket_connect_timeout=min(timeout_seconds, CONNECT_TIMEOUT_SECONDS),
-            # With no retries, the only effect of `retry_on_error` is that the connection is closed.
-            retry=Retry(NoBackoff(), 0),
-            retry_on_error=[exceptions.ReadOnlyError],
-        )
+        if urlsplit(url).scheme in redis_sentinel.SCHEMES:
+            pool = _create_sentinel_pool(redis_sentinel.SentinelUrl.parse(url), options)
+        else:
+            _check_url(url)
+            pool = _MaxAgeRedisConnectionPool.from_url(url, **options)
         pool.make_connection()  # type: ignore[no-untyped-call]  # Validates the TLS options without connecting.
     except (ValueError, TypeError, exceptions.RedisError):
         raise StartupError(f"the Redis URL is malformed or has an invalid option: use {URL_FORMS}") from None
     return Redis.from_pool(pool)
+
+
+def _create_sentinel_pool(url: redis_sentinel.SentinelUrl, options: Mapping[str, Any]) -> _SentinelPool:
+    _check_url(url.server_url)
+    server: dict[str, Any] = {key: value for key, value in parse_url(url.server_url).items() if key != "host"}
+    uses_tls = server.pop("connection_class", None) is not None
+    sentinel_options = {
+        **url.credentials,
+        **{key: value for key, value in server.items() if key.startswith("ssl_")},
+        "ssl": uses_tls,
+        "socket_timeout": options["socket_connect_timeout"],
+        "socket_connect_timeout": options["socket_connect_timeout"],
+        "retry": options["retry"],
+    }
+    sentinel = redis_sentinel.DiagnosingSentinel(url.sentinels, sentinel_kwargs=sentinel_options)  # type: ignore[no-untyped-call]
+    return _SentinelPool(
+        service_name=url.primary_name,
+        sentinel_manager=sentinel,
+        connection_class=SentinelManagedSSLConnection if uses_tls else SentinelManagedConnection,
+        **server,
+        **options,
+    )
 
 
 def _check_url(url: str) -> None:
@@ -126,6 +163,8 @@ def unsupported_configuration(info: Mapping[str, Any]) -> str:
     version, policy = str(info.get("redis_version", "")), str(info.get("maxmemory_policy", ""))
     if version and tuple(map(int, re.findall(r"\d+", version))) < VERSION_MIN:
         return f"has version {version}: upgrade it to {'.'.join(map(str, VERSION_MIN))} or newer"
+    if info.get("redis_mode") == "sentinel":
+        return f"is a sentinel: use a URL of the form {redis_sentinel.URL_FORM}"
     if info.get("cluster_enabled"):
         return "runs in cluster mode, which is not supported: use a server with cluster-enabled no"
     # The volatile policies evict only keys with an expiry, and streams have none.
@@ -145,5 +184,7 @@ def is_misconfiguration(error: BaseException | None) -> bool:
 
 def describe_server(redis: Redis) -> str:
     """Return a description of a client's Redis server for error messages, without credentials."""
+    if isinstance(redis.connection_pool, _SentinelPool):
+        return f"Redis primary {redis.connection_pool.service_name}"
     options = redis.connection_pool.connection_kwargs
     return f"Redis at {options.get('path') or '{}:{}'.format(options.get('host'), options.get('port', 6379))}"

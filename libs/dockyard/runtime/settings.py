@@ -116,7 +116,7 @@ class ServiceSettings(DatabaseSettings):
 
     redis_url: str = Field(
         default="",
-        pattern=r"^((rediss?|unix)://.*)?$",
+        pattern=r"^((rediss?(\+sentinel)?|unix)://.*)?$",
         repr=False,
         description="URL of the Redis message broker. If empty, the service publishes and consumes no events.",
     )

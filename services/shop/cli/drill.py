@@ -2,6 +2,8 @@
 
 import gc
 import sys
+from contextlib import nullcontext
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -27,6 +29,7 @@ SUMMARIES = {
     "freeze": "Freeze the busiest replica of the order service for longer than its lease.",
     "partition": "Cut one replica of the order service off from its database.",
     "failover": "Kill the database server repeatedly, and let it restart each time.",
+    "redis-failover": "Kill the Redis primary repeatedly, and let Sentinel promote a replica that lags.",
     "recovery": "Kill the only order process while thousands of orders are in flight.",
 }
 DETAILS = """
@@ -73,7 +76,7 @@ def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "Drill
     import uvloop
 
     from dockyard.runtime import SystemClock
-    from dockyard_cli import temporary_platform
+    from dockyard_cli import run_sentinel_group, temporary_platform
     from shop.drill.environment import DrillEnvironment
     from shop.drill.open_loop_load import raise_open_file_limit
 
@@ -81,10 +84,11 @@ def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "Drill
     raise_open_file_limit()
     # A full garbage collection of all imported objects takes up to 100 ms, which would count as platform latency.
     gc.freeze()
-    with temporary_platform(drill.build_options(protected=protected), print_stderr) as platform:
-        return uvloop.run(
-            drill.run(DrillEnvironment(platform, SystemClock(), print_stderr), seconds, protected=protected)
-        )
+    with run_sentinel_group() if drill.uses_sentinel else nullcontext() as redis:
+        options = replace(drill.build_options(protected=protected), redis_url=redis.url if redis else "")
+        with temporary_platform(options, print_stderr) as platform:
+            env = DrillEnvironment(platform, SystemClock(), print_stderr, redis)
+            return uvloop.run(drill.run(env, seconds, protected=protected))
 
 
 def _render(report: "DrillReport") -> "RenderableType":

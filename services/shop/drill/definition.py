@@ -41,6 +41,7 @@ class DrillDefinition:
         disabled_in_protected: Per service, the safeguards that the protected platform lacks.
         replicas: Processes per service on the protected platform. The control group has one each.
         environ: Per service, additional settings of the protected platform.
+        uses_sentinel: Whether Redis runs as a primary with a replica and sentinels (see `DrillEnvironment.redis`).
     """
 
     name: str
@@ -53,6 +54,7 @@ class DrillDefinition:
     disabled_in_protected: Mapping[str, str] = field(default_factory=dict)
     replicas: Mapping[str, int] = field(default_factory=dict)
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    uses_sentinel: bool = False
 
     def build_options(self, *, protected: bool) -> PlatformOptions:
         """Return the platform startup options for a failure drill, with or without the safeguard under test."""

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from itertools import count
 
 from dockyard.runtime import Clock, IdGenerator
-from dockyard_cli import LocalPlatform
+from dockyard_cli import LocalPlatform, SentinelGroup
 from shop.audit.runner import audit_databases
 from shop.drill.open_loop_load import ClientRetryProfile, OpenLoopLoadGenerator
 from shop.load.closed_loop import LoadResults, run_closed_loop
@@ -26,16 +26,21 @@ SAMPLE_INTERVAL_SECONDS = 0.25
 ProgressCallback = Callable[[str], None]
 
 
-def generate_orders(key_prefix: str, tokens: Sequence[str]) -> Iterator[GeneratedOrder]:
+def generate_orders(
+    key_prefix: str, tokens: Sequence[str], coordination: str = "orchestrated"
+) -> Iterator[GeneratedOrder]:
     """Return an endless series of valid one-line test orders from the customers whose tokens are given."""
-    return iter(OrderGenerator(1, {}, OrderSize.ONE, key_prefix, tokens=tokens))
+    return iter(OrderGenerator(1, {}, OrderSize.ONE, key_prefix, coordination, tokens=tokens))
 
 
 class DrillEnvironment:
     """The environment of a failure drill: a dedicated platform, with methods to seed, load-test and audit it."""
 
-    def __init__(self, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback) -> None:
+    def __init__(
+        self, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback, redis: SentinelGroup | None = None
+    ) -> None:
         self.platform = platform
+        self.redis = redis
         self.clock = clock
         self.on_progress = on_progress
         self.addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
@@ -77,8 +82,8 @@ class DrillEnvironment:
         """Return a unique prefix for the idempotency keys of one series of orders."""
         return f"{self._run_id}-{next(self._prefix_counter)}"
 
-    def generate_orders(self) -> Iterator[GeneratedOrder]:
-        return generate_orders(self.new_key_prefix(), self._tokens.customers)
+    def generate_orders(self, coordination: str = "orchestrated") -> Iterator[GeneratedOrder]:
+        return generate_orders(self.new_key_prefix(), self._tokens.customers, coordination)
 
     def create_load_generator(self, profile: ClientRetryProfile | None = None) -> OpenLoopLoadGenerator:
         return OpenLoopLoadGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)

@@ -25,6 +25,7 @@ OUTAGE_SECONDS = 3 * LEASE_SECONDS
 CLIENTS_PER_REPLICA = 4
 STEADY_STATE_SECONDS = 3.0
 DATABASE_PROCESS = "postgres"
+REPLICATION_LAG_SECONDS = 0.5
 TAKEOVER_METRIC = "the lost replica's last order finished after, s"
 GAP_METRIC = "longest time without a completed order, s"
 FAILED_METRIC = "failed orders"
@@ -32,11 +33,13 @@ SLOWDOWN_METRIC = "median latency during a restart / normal median"
 
 
 @asynccontextmanager
-async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadClient]:
+async def background_load(
+    env: DrillEnvironment, coordination: str = "orchestrated"
+) -> AsyncIterator[FailoverLoadClient]:
     """Keep placing orders during the `async with` block, and for a few fault-free seconds before and after it."""
     await env.prepare()
     addresses = {name: (HOST, replica.http_port) for name, replica in env.platform.replicas("order").items()}
-    client, stop = FailoverLoadClient(addresses, env.generate_orders(), env.clock), asyncio.Event()
+    client, stop = FailoverLoadClient(addresses, env.generate_orders(coordination), env.clock), asyncio.Event()
     async with asyncio.TaskGroup() as group:
         group.create_task(client.run(CLIENTS_PER_REPLICA, stop))
         await env.clock.sleep(STEADY_STATE_SECONDS)
@@ -216,6 +219,23 @@ async def run_failover(env: DrillEnvironment, seconds: float, *, protected: bool
     return _build_result(client, protected, {"database restarts": kills})
 
 
+async def run_redis_failover(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the Redis failover drill: under choreographed orders, kill each new primary until `seconds` have passed.
+
+    Every failover loses the newest events, so the outboxes must publish them again.
+    """
+    assert env.redis is not None
+    async with background_load(env, "choreographed") as client:
+        deadline = env.clock.monotonic() + seconds
+        while not client.fault_times or env.clock.monotonic() < deadline:
+            env.on_progress("killing the Redis primary")
+            client.fault_times.append(env.clock.monotonic())
+            await asyncio.to_thread(env.redis.fail_over, REPLICATION_LAG_SECONDS)
+            env.redis.start_replica()
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+    return _build_result(client, protected, {"failovers": len(client.fault_times)})
+
+
 def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
     return order.first_replica == process and order.started_at < failed_at < order.finished_at
 
@@ -279,4 +299,12 @@ FAILOVER_DRILL = DrillDefinition(
     objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
     budgets=[MetricUpperLimit(GAP_METRIC, 10)],
     replicas={"order": 2},
+)
+REDIS_FAILOVER_DRILL = DrillDefinition(
+    "redis-failover",
+    "When Sentinel replaces the Redis primary and the newest events are lost, every choreographed order still ends.",
+    run_redis_failover,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
+    uses_sentinel=True,
 )

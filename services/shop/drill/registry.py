@@ -8,7 +8,7 @@ from shop.drill.definition import DrillDefinition
 from shop.drill.metastable_failure import METASTABLE_DRILL
 from shop.drill.noisy_neighbour import NOISY_NEIGHBOUR_DRILL
 from shop.drill.overload import OVERLOAD_DRILL
-from shop.drill.process_failures import FAILOVER_DRILL, FREEZE_DRILL, KILL_DRILL, PARTITION_DRILL
+from shop.drill.process_failures import FAILOVER_DRILL, FREEZE_DRILL, KILL_DRILL, PARTITION_DRILL, REDIS_FAILOVER_DRILL
 from shop.drill.retry_storm import RETRY_STORM_DRILL
 from shop.drill.rolling_restart import ROLLING_RESTART_DRILL
 
@@ -25,6 +25,7 @@ DRILLS: Mapping[str, DrillDefinition] = {
         FREEZE_DRILL,
         PARTITION_DRILL,
         FAILOVER_DRILL,
+        REDIS_FAILOVER_DRILL,
         RECOVERY_DRILL,
     )
 }

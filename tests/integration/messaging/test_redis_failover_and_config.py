@@ -251,6 +251,8 @@ async def test_tls_works_only_with_the_right_certificate_authority(
 
     with pytest.raises(StartupError, match="certificate verify failed"):
         await check(f"rediss://{HOST}:{endpoint.port}")
+    with pytest.raises(StartupError, match=r"sentinel is not trusted.*certificate verify failed"):
+        await check(f"rediss+sentinel://{HOST}:{endpoint.port}/primary")
     await check_redis(f"rediss://{HOST}:{endpoint.port}?ssl_ca_certs={tmp_path / 'ca.crt'}", NAMESPACE)
 
 
@@ -272,6 +274,11 @@ async def test_a_unix_socket_and_the_older_protocol_work(
         f"redis://:{PASSWORD}/1@host",
         f"redis://:1?{PASSWORD}=1@host",
         f"redis+sentinel://:{PASSWORD}@host",
+        f"redis+sentinel://:{PASSWORD}@one,/primary",
+        f"redis+sentinel://:{PASSWORD}@host/primary/trips",
+        f"redis+sentinel://:1/{PASSWORD}@host/primary",
+        f"redis+sentinel://:{PASSWORD}@host/primary?decode_responses=true",
+        f"unix+sentinel://:{PASSWORD}@host/primary",
         f"redis://:{PASSWORD}@host?decode_responses=true",
         f"redis://:{PASSWORD}@host?ssl_ca_certs=ca.crt",
         f"rediss://:{PASSWORD}@host?ssl_cert_reqs=perhaps",
