@@ -36,6 +36,10 @@ class ReloadingTlsChannel:
             asyncio.get_running_loop().call_later(OLD_CHANNEL_GRACE_SECONDS, self._channels.pop, 0)
         return self._channels[-1]
 
+    def get_state(self, *, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
+        """Return the connectivity of the channel with the current certificates."""
+        return self._current_channel().get_state(try_to_connect)
+
     def unary_unary(self, *args: Any, **kwargs: Any) -> MultiCallable:
         """Return a callable that makes a unary gRPC call with the current certificates."""
         return self._multi_callable("unary_unary", args, kwargs)

@@ -4,6 +4,8 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Self, TypeVar
 
+import grpc
+
 from dockyard.errors import PermissionDeniedError, UnauthenticatedError, UnavailableError
 from dockyard.grpc.client import call_unary
 from dockyard.resilience.call_policy import CallPolicy
@@ -42,6 +44,10 @@ class GrpcServiceClient:
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
         return stub_class(self._channel)
+
+    def is_connected(self) -> bool:
+        """Return whether the channel has a working connection to a replica of the service, and start one if not."""
+        return self._channel.get_state(try_to_connect=True) is grpc.ChannelConnectivity.READY
 
     async def read(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make a read-only unary gRPC call with retries and hedging, all within `timeout_seconds`."""

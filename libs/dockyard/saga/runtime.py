@@ -22,6 +22,7 @@ from dockyard.saga import decisions
 from dockyard.saga.calls import EXTERNAL, LOCAL, Decision
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
 from dockyard.saga.log import ENDED, PARKED, SagaInstance, StoredSaga, contains_nul
 from dockyard.saga.log_entries import StepDone
@@ -93,6 +94,8 @@ class CoordinatorRuntime:
             )
             for name in participants_of(*sagas.values())
         }
+        clients = [context.grpc_client(name) for name in self.participants]
+        self.isolation = IsolationDetector(clients, context.membership, context.cluster_database, context.clock)
         self._undecodable_definitions: set[tuple[str, int]] = set()
         local_steps = LocalStepRunner(context)
         self._watcher = Watcher(
@@ -121,7 +124,8 @@ class CoordinatorRuntime:
         context = self.context
         database, clock, settings = context.database, context.clock, context.settings
         purge = saga_purge(database, settings.transaction_history_retention_days, clock)
-        context.add_task(self.executor.run)
+        context.add_task(self._run_executor)
+        context.add_task(self.isolation.run)
         context.add_task(BacklogMonitor(database, [SAGA_BACKLOG], clock).run)
         context.add_task(BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS).run)
         context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
@@ -129,8 +133,19 @@ class CoordinatorRuntime:
         for participant in self.participants.values():
             context.on_drain(participant.drain)
 
+    async def _run_executor(self) -> None:
+        """Run sagas, except while this replica is isolated. It then gives up its lease, and the others take over."""
+        while True:
+            await self.isolation.may_work.wait()
+            async with asyncio.TaskGroup() as group:
+                running = group.create_task(self.executor.run())
+                await self.isolation.isolated.wait()
+                running.cancel()
+            await self.context.membership.leave()
+
     def start(self, tx: Transaction, saga: CompiledSaga, saga_id: str, saga_input: Any) -> None:
         """Store a new saga when `tx` is flushed, and run it on this replica after the commit."""
+        self.isolation.check()
         instance = SagaInstance(
             saga_id,
             saga.plan.name,

@@ -150,8 +150,9 @@ class Service(Generic[S]):
         self.migrations = migrations
         namespace = {"model_config": {"env_prefix": f"DOCKYARD_{name.upper()}_"}, "__module__": settings.__module__}
         self.settings_class = cast(type[S], type(settings.__name__, (settings,), namespace))
-        self.app = create_app(name, description, APIRouter(), [self._check_database])
-        self.admin_app = create_admin_app(name, [self._check_database])
+        self._readiness_checks: list[Callable[[], None]] = []
+        self.app = create_app(name, description, APIRouter(), [self._check_readiness])
+        self.admin_app = create_admin_app(name, [self._check_readiness])
         self.app.router.route_class = StrictJsonRoute
         self._resources: list[Resource[Any]] = []
         self._servicers: list[DeclaredServicer] = []
@@ -351,6 +352,7 @@ class Service(Generic[S]):
             raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas in one call")
         compiled = compile_sagas(sagas)
         running = self.resource(lambda context: RunningCoordinator(context, compiled, transactions))
+        self._readiness_checks.append(lambda: running().runtime.isolation.check())  # noqa: PLW0108  (late binding)
         self.admin_app.include_router(transaction_router(lambda: running().admin))
         self.add_servicer(
             COORDINATOR_SERVICE, lambda: OutcomeServicer(running().outcomes), add_CoordinatorServiceServicer_to_server
@@ -683,7 +685,9 @@ class Service(Generic[S]):
         self.app.state.rate_limiter = self.admin_app.state.rate_limiter = limiter or LocalRateLimiter(context.clock)
         self.app.state.admission_controller = None
 
-    async def _check_database(self) -> None:
+    async def _check_readiness(self) -> None:
+        for check in self._readiness_checks:
+            check()
         await self.context.database.ping()
 
 
