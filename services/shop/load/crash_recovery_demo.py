@@ -17,7 +17,7 @@ from shop.load.closed_loop import LoadResults, check_coordination_allowed, place
 from shop.load.grpc_client import place_over_grpc
 from shop.load.http_client import ACCESS_ERRORS, HttpConnection, encode_get
 from shop.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
-from shop.load.seed import seed_platform
+from shop.load.seed import seed_platform, send_with_retries
 from shop.load.tokens import sign_tokens
 from shop.order.v1 import order_pb2_grpc
 from shop.order_dispatch import ship_order
@@ -28,7 +28,6 @@ KILL_SCHEDULE = ((0.3, "payment"), (0.6, "order"))
 INITIAL_STOCK = 100_000
 PARCELS_PER_DAY = 10_000
 SETTLE_TIMEOUT_SECONDS = 90.0
-TIMELINE_TIMEOUT_SECONDS = 10.0
 SHIPPED_ORDERS_MAX = 20
 
 # The share of orders in each failure scenario. The 1% of unknown items comes from TPC-C.
@@ -241,6 +240,6 @@ class DemoRunner:
             return None
         connection = HttpConnection(*address)
         request = encode_get(address[0], f"/v1/orders/{chosen.order_id}/timeline", token=chosen.order.token)
-        response = await connection.send(request, TIMELINE_TIMEOUT_SECONDS)
+        response = await send_with_retries(connection, request, self._clock)
         connection.close()
         return msgspec.json.decode(response.body, type=OrderTimelineResponse)

@@ -9,6 +9,7 @@ import msgspec
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.runtime import Clock
+from shop.load.closed_loop import RETRYABLE_STATUSES
 from shop.load.http_client import HttpConnection, HttpResponse, encode_post
 from shop.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_catalogue
 
@@ -46,7 +47,7 @@ async def _create_products(
     for start in range(0, len(products), PRODUCTS_PER_REQUEST):
         body = msgspec.json.encode({"products": products[start : start + PRODUCTS_PER_REQUEST]})
         request = encode_post(address[0], "/v1/products", body, key=f"{run_id}-products-{start}", token=token)
-        await _send_with_retries(connection, request, clock)
+        await send_with_retries(connection, request, clock)
     connection.close()
 
 
@@ -58,11 +59,12 @@ async def _create_carriers(
     for carrier_id, name in CARRIERS:
         body = msgspec.json.encode({"carrier_id": carrier_id, "name": name, "zones": zones})
         request = encode_post(address[0], "/v1/carriers", body, key=f"{run_id}-{carrier_id}", token=token)
-        await _send_with_retries(connection, request, clock)
+        await send_with_retries(connection, request, clock)
     connection.close()
 
 
-async def _send_with_retries(connection: HttpConnection, request: bytes, clock: Clock) -> HttpResponse:
+async def send_with_retries(connection: HttpConnection, request: bytes, clock: Clock) -> HttpResponse:
+    """Send an idempotent request until it succeeds, retrying for two minutes while the service is unavailable."""
     deadline = clock.monotonic() + STARTUP_TIMEOUT_SECONDS
     while clock.monotonic() < deadline:
         try:
@@ -72,9 +74,11 @@ async def _send_with_retries(connection: HttpConnection, request: bytes, clock: 
             continue
         if response.status in {200, 201, 202}:
             return response
-        raise DockyardError(f"loading the sample data failed with HTTP {response.status}: {response.body[:300]!r}")
+        if response.status not in RETRYABLE_STATUSES:
+            raise DockyardError(f"a request failed with HTTP {response.status}: {response.body[:300]!r}")
+        await clock.sleep(RETRY_DELAY_SECONDS)
     raise UnavailableError(
-        f"the platform did not respond within {STARTUP_TIMEOUT_SECONDS:.0f} s: check it with `dockyard status`"
+        f"the platform did not accept a request within {STARTUP_TIMEOUT_SECONDS:.0f} s: check it with `dockyard status`"
     )
 
 
@@ -89,7 +93,7 @@ async def _wait_for_catalogue(address: tuple[str, int], token: str, run_id: str,
     attempt = 0
     while clock.monotonic() < deadline:
         attempt += 1
-        response = await _send_with_retries(
+        response = await send_with_retries(
             connection, _build_probe_request(address[0], f"{run_id}-probe-{attempt}", token), clock
         )
         if b"unknown-product" not in response.body:
