@@ -34,12 +34,12 @@ class Cluster:
         command = [*self.command, "--namespace=dockyard", *arguments]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT_SECONDS)
 
-    def kubectl(self, *arguments: str | Path, warning: str = "") -> str:
-        """Run kubectl and return its output. Fail on any warning, unless `warning` names the expected one."""
+    def kubectl(self, *arguments: str | Path) -> str:
+        """Run kubectl and return its output. Fail on an error or a warning."""
         result = self.run(*arguments)
-        warned_as_expected = warning in result.stderr if warning else not result.stderr
-        assert result.returncode == 0 and warned_as_expected, (
-            f"{arguments}\n{result.stdout}{result.stderr}\n{self.run('get', 'pods,events').stdout}"
+        assert result.returncode == 0 and not result.stderr, (
+            f"{arguments}\n{result.stdout}{result.stderr}\n{self.run('get', 'pods').stdout}"
+            f"{self.run('events', '--types=Warning').stdout}"
         )
         return result.stdout
 

@@ -29,13 +29,20 @@ from tests.deploy.kubernetes_cluster import Cluster, find_missing_for_node, run_
 
 CONTEXT = os.environ.get("DOCKYARD_KUBE_CONTEXT", "")
 ORDERS = 300
-TIMEOUT = "--timeout=10m"
+TIMEOUT = "--timeout=6m"
 # The images of the servers in the manifests, by Compose service.
 SERVER_IMAGES = {
     "postgres": "docker.io/library/postgres",
     "redis": "docker.io/library/redis",
     "jaeger": "docker.io/jaegertracing/jaeger",
 }
+# A target file without the databases, so that `dockyard demo` does not audit them while their pod is being deleted.
+LOAD_TARGET = "/tmp/load.json"
+WRITE_LOAD_TARGET = """
+import json, os, pathlib, sys
+target = json.loads(pathlib.Path(os.environ["DOCKYARD_HOME"]).read_text())
+pathlib.Path(sys.argv[1]).write_text(json.dumps(target | {"database_urls": {}}))
+"""
 FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
 
 
@@ -56,10 +63,13 @@ def server_images(request: pytest.FixtureRequest) -> dict[str, str]:
     """Return the image for each server on a local node. It is the one that Compose uses, which may be a stand-in."""
     if CONTEXT:
         return {}
-    project = ComposeProject(request.getfixturevalue("docker"), "dockyard-images", (81, 91))
-    project.compose("pull", "--policy=missing", *SERVER_IMAGES)
-    services = yaml.safe_load(project.compose("config"))["services"]
-    return {name: services[service]["image"] for service, name in SERVER_IMAGES.items()}
+    docker: DockerCli = request.getfixturevalue("docker")
+    services = yaml.safe_load(ComposeProject(docker, "dockyard-images", (81, 91)).compose("config"))["services"]
+    images = {name: services[service]["image"] for service, name in SERVER_IMAGES.items()}
+    for image in images.values():
+        if not docker.run("images", "--quiet", image):
+            docker.run("pull", image)
+    return images
 
 
 @pytest.fixture(scope="module")
@@ -81,14 +91,16 @@ def overlay(k8s: Path, server_images: dict[str, str]) -> Path:
     """Return a copy of the dev overlay with the client pod, and with the images that the cluster has."""
     directory = k8s / "overlays/dev"
     shutil.copy(Path(__file__).with_name("kubernetes_client.yaml"), directory / "client.yaml")
-    with edit_overlay(directory) as kustomization:
-        kustomization["resources"].append("client.yaml")
-        for name, image in server_images.items():
-            new_name, _, tag = image.partition(":")
-            kustomization["images"].append({"name": name, "newName": new_name, "newTag": tag or "latest"})
-        # Kubernetes would try to pull an image whose tag is `latest`.
-        policy = {"op": "add", "path": "/spec/template/spec/containers/0/imagePullPolicy", "value": "IfNotPresent"}
-        kustomization["patches"] = [{"target": {"kind": "Deployment|StatefulSet"}, "patch": json.dumps([policy])}]
+    path = directory / "kustomization.yaml"
+    kustomization = yaml.safe_load(path.read_text())
+    kustomization["resources"].append("client.yaml")
+    for name, image in server_images.items():
+        new_name, _, tag = image.partition(":")
+        kustomization["images"].append({"name": name, "newName": new_name, "newTag": tag or "latest"})
+    # Kubernetes would try to pull an image whose tag is `latest`.
+    policy = {"op": "add", "path": "/spec/template/spec/containers/0/imagePullPolicy", "value": "IfNotPresent"}
+    kustomization["patches"] = [{"target": {"kind": "Deployment|StatefulSet"}, "patch": json.dumps([policy])}]
+    path.write_text(yaml.safe_dump(kustomization))
     return directory
 
 
@@ -99,14 +111,6 @@ def cluster(empty_cluster: Cluster, overlay: Path) -> Cluster:
     empty_cluster.kubectl("wait", "--for=condition=Complete", "job/seed", TIMEOUT)
     empty_cluster.kubectl("wait", "--for=condition=Ready", "pod/client", TIMEOUT)
     return empty_cluster
-
-
-@contextmanager
-def edit_overlay(directory: Path) -> Iterator[dict[str, Any]]:
-    path = directory / "kustomization.yaml"
-    kustomization = yaml.safe_load(path.read_text())
-    yield kustomization
-    path.write_text(yaml.safe_dump(kustomization))
 
 
 def wait_for_rollout(cluster: Cluster) -> None:
@@ -123,9 +127,12 @@ def run_cli(cluster: Cluster, *arguments: str) -> dict[str, Any]:
 @contextmanager
 def under_load(cluster: Cluster) -> Iterator[None]:
     """Place orders over REST and gRPC during a `with` block, then check their outcomes and audit the databases."""
-    with repeat_in_background(lambda: run_cli(cluster, "demo", "--orders", str(ORDERS))) as summaries:
+    cluster.kubectl("exec", "client", "--", "python3", "-c", WRITE_LOAD_TARGET, LOAD_TARGET)
+    demo = ("demo", "--orders", str(ORDERS), "--target", LOAD_TARGET)
+    with repeat_in_background(lambda: run_cli(cluster, *demo)) as summaries:
         yield
-    assert [item for summary in summaries for item in find_failures(summary)] == []
+    failures = [item for summary in summaries for item in find_failures(summary)]
+    assert not failures, "\n".join(failures)
     assert {summary["finished"] for summary in summaries} == {ORDERS}
     audit = run_cli(cluster, "audit", "--settle-seconds", "90")
     assert (audit["violations"], audit["checked"]["parked_orders"]) == (0, 0), audit["violation_details"]
@@ -167,16 +174,20 @@ def test_the_api_server_accepts_the_prod_overlay_without_warnings(cluster: Clust
 
 def test_upgrade_and_rollback_under_load(cluster: Cluster, overlay: Path) -> None:
     before = pod_settings(cluster)
-    with edit_overlay(overlay) as kustomization:
-        kustomization["configMapGenerator"] += [
-            {"name": name, "behavior": "merge", "literals": [f"DOCKYARD_{name.upper()}_LOG_LEVEL=warning"]}
-            for name in SERVICE_NAMES
-        ]
+    settings = [
+        {"name": name, "behavior": "merge", "literals": [f"DOCKYARD_{name.upper()}_LOG_LEVEL=WARNING"]}
+        for name in SERVICE_NAMES
+    ]
+    upgraded = overlay.with_name("upgraded")
+    upgraded.mkdir()
+    kustomization = {"namespace": "dockyard", "resources": ["../dev"], "configMapGenerator": settings}
+    (upgraded / "kustomization.yaml").write_text(yaml.safe_dump(kustomization))
     with under_load(cluster):
-        cluster.kubectl("apply", "-k", overlay)
+        cluster.kubectl("apply", "-k", upgraded)
         wait_for_rollout(cluster)
         assert pod_settings(cluster).isdisjoint(before)
-        cluster.kubectl("rollout", "undo", *(f"deployment/{name}" for name in SERVICE_NAMES))
+        # Some versions of kubectl warn that `apply` does not track a rollback.
+        cluster.run("rollout", "undo", *(f"deployment/{name}" for name in SERVICE_NAMES)).check_returncode()
         wait_for_rollout(cluster)
         assert pod_settings(cluster) == before
 

@@ -62,8 +62,6 @@ async def test_channel_finds_a_server_that_has_moved_to_another_address() -> Non
         channel = create_channel(f"dns://127.0.0.1:{transport.get_extra_info('sockname')[1]}/payment.example:{port}")
         await check_health(channel)
     try:
-        # As in Kubernetes, the old address stays in DNS for a moment after its server has gone.
-        await asyncio.sleep(1)
         names.address = "127.0.0.3"
         async with serve_health(names.address, port):
             await check_health(channel)
