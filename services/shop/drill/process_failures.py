@@ -9,9 +9,10 @@ from itertools import cycle, pairwise
 from statistics import median
 from urllib.parse import urlsplit
 
+from dockyard.runtime import Clock
 from dockyard_cli import HOST, ReplicaLeaseMetrics, fetch_health, with_admin_scheme
 from shop.drill.definition import DrillDefinition
-from shop.drill.environment import DrillEnvironment
+from shop.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from shop.drill.failover_load_client import FailoverLoadClient, OrderTiming
 from shop.drill.fault_proxy import FaultProxy
 from shop.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
@@ -232,8 +233,17 @@ async def run_redis_failover(env: DrillEnvironment, seconds: float, *, protected
             client.fault_times.append(env.clock.monotonic())
             await asyncio.to_thread(env.redis.fail_over, REPLICATION_LAG_SECONDS)
             env.redis.start_replica()
+            await _wait_for_an_order(client, env.clock)
             await env.clock.sleep(STEADY_STATE_SECONDS)
     return _build_result(client, protected, {"failovers": len(client.fault_times)})
+
+
+async def _wait_for_an_order(client: FailoverLoadClient, clock: Clock) -> None:
+    """Wait until one more order has finished or failed. The client gives up on an order, which bounds the wait."""
+    results = client.results
+    count = len(results.finished) + len(results.failed)
+    while len(results.finished) + len(results.failed) == count:
+        await clock.sleep(SAMPLE_INTERVAL_SECONDS)
 
 
 def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
