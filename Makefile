@@ -34,7 +34,7 @@ KUBERNETES_VERSION := 1.34.3
 
 # What the pinned requirements support without a compiler. Python versions between these two work too.
 PLATFORMS := x86_64-manylinux_2_36 aarch64-manylinux_2_36 aarch64-apple-darwin
-PYTHON_VERSIONS := 3.11 3.14
+PYTHON_VERSIONS := 3.11 3.15
 CHECK_WHEELS := MACOSX_DEPLOYMENT_TARGET=15.0 $(UV_PIP) install --quiet --dry-run --no-deps --only-binary :all: \
   --target $(VENV)/pins-check
 

@@ -38,5 +38,5 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.14"}
+        with: {python-version: "3.15"}
       - run: make ${{ matrix.targets }}
