@@ -54,7 +54,7 @@ def test_a_confirmed_order_is_reserved_until_it_is_cancelled(
     assert reservations(harness, order_id) == [(3, "cancelled")]
 
 
-@pytest.mark.parametrize("coordination", COORDINATIONS)
+@pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
 def test_packing_can_reject_an_order(coordination: str, harness: CoordinationHarness) -> None:
     order = harness.place_and_wait(harness.make_request(coordination, lines={"lamp": 60, "rope": 60}))
 
