@@ -75,7 +75,7 @@ def systems(tmp_path: Path, server_directory: Path) -> Iterator[list[NotesSystem
 
 def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[NotesSystem]) -> None:
     first, second = systems
-    assert "the message is empty" in error_message(run_cli("migrate", "new", "notes", " ", **first.environ), 2)
+    assert "the message is empty" in run_cli("migrate", "new", "notes", " ", **first.environ).stderr
     created = run_cli("migrate", "new", "notes", "add notes", **first.environ)
     assert "v1_add_notes.py" in created.stdout, created.stderr
     shutil.copytree(first.main.with_name("migrations"), second.main.with_name("migrations"))
