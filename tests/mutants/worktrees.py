@@ -115,7 +115,8 @@ def _create_worktree(postgres_url: str) -> Iterator[MutationWorktree]:
         environ = os.environ | {
             "DOCKYARD_POSTGRES_URL": postgres_url,
             "DOCKYARD_REDIS_URL": config.url,
-            "PYTHONPATH": str(root),
+            # Ahead of the installed packages, which point to the original checkout.
+            "PYTHONPATH": os.pathsep.join(str(root / name) for name in (".", "libs", "services")),
             "COLUMNS": "240",  # pytest truncates failure summaries to this width
         }
         try:
