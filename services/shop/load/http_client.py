@@ -13,6 +13,8 @@ import msgspec
 from dockyard.errors import InDoubtError, PermissionDeniedError, UnauthenticatedError, UnavailableError
 from dockyard.telemetry import UNTRACED_TRACEPARENT
 
+# Without a limit, the kernel keeps trying for two minutes to reach an address that has gone, such as a deleted pod's.
+CONNECT_TIMEOUT_SECONDS = 10.0
 UNSAMPLED_TRACE_HEADER = f"traceparent: {UNTRACED_TRACEPARENT}\r\n"
 # No Dockyard service sends a larger response.
 BODY_BYTES_MAX = 4 * 1024 * 1024
@@ -120,9 +122,10 @@ class HttpConnection:
         if self._protocol is not None and self._protocol.transport is not None:
             return self._protocol
         try:
-            _, self._protocol = await asyncio.get_running_loop().create_connection(
-                _HttpClientProtocol, self._host, self._port
-            )
+            async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
+                _, self._protocol = await asyncio.get_running_loop().create_connection(
+                    _HttpClientProtocol, self._host, self._port
+                )
         except OSError as error:
             raise UnavailableError(f"cannot connect to {self._host}:{self._port}") from error
         return self._protocol
