@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 from redis import exceptions
 
-from dockyard.errors import StartupError
+from dockyard.errors import StartupError, UnavailableError
 from dockyard.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis
 from dockyard_cli import HOST, SentinelGroup, run_sentinel_group
 from dockyard_cli.local.preflight import check_redis
@@ -34,7 +34,7 @@ async def test_a_writer_follows_a_failover(group: SentinelGroup, write: str) -> 
         group.start_replica()
 
         async def writes() -> bool:
-            with suppress(Exception):
+            with suppress(UnavailableError, exceptions.ConnectionError, exceptions.TimeoutError):
                 await WRITES[write](client)
                 return True
             return False
