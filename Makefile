@@ -70,7 +70,7 @@ MINIMUM := $(VENV)/minimum
 # The environment of `make test-example`, which has only the framework's wheel and its dependencies.
 EXAMPLE := $(VENV)/example
 
-SOURCES := libs services examples proto docs/builder tests
+SOURCES := libs services lab examples proto docs/builder tests
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
 # The tests start hundreds of processes. Without cached bytecode, each one would compile every module again.

@@ -37,8 +37,9 @@ COPY libs/pyproject.toml deploy/register_package.py /tmp/
 COPY --from=runtime /srv /srv
 COPY --from=runtime /opt/dockyard/readiness_probe.py /opt/dockyard/
 COPY libs/dockyard_cli /srv/libs/dockyard_cli
+COPY lab /srv/lab
 COPY dockyard.toml /srv/
-RUN /opt/dockyard/bin/python -m compileall -q /srv/libs/dockyard_cli \
+RUN /opt/dockyard/bin/python -m compileall -q /srv \
  && /opt/dockyard/bin/python /tmp/register_package.py \
  && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard_cli "$@"\n' > /opt/dockyard/bin/dockyard \
  && chmod 755 /opt/dockyard/bin/dockyard

@@ -22,12 +22,12 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import find_free_offset
 from dockyard_cli.options_and_output import print_result, print_stderr
 from dockyard_cli.tables import ResponsiveTable
-from shop.cli.bench import build_target
-from shop.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, WARM_UP_SECONDS, BenchmarkTarget
-from shop.load.closed_loop import LoadResults, run_closed_loop
-from shop.load.order_generator import OrderFailureScenario, OrderGenerator, OrderSize
-from shop.load.process_stats import read_tree_cpu_seconds
-from shop.load.seed import seed_platform
+from lab.commands.bench import build_target
+from lab.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, WARM_UP_SECONDS, BenchmarkTarget
+from lab.load.closed_loop import LoadResults, run_closed_loop
+from lab.load.order_generator import OrderFailureScenario, OrderGenerator, OrderSize
+from lab.load.process_stats import read_tree_cpu_seconds
+from lab.load.seed import seed_platform
 from shop.service_names import SERVICE_NAMES
 from tests.shop_system import SHOP
 

@@ -1,6 +1,6 @@
 """The sample catalogue and carriers that `dockyard seed` loads.
 
-The ids differ from those in `shop.load`, so the demo and the benchmarks never overwrite them.
+The ids differ from those of the load generator, so the demo and the benchmarks never overwrite them.
 """
 
 from dataclasses import dataclass

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
-CODE_DIRECTORIES: Final = ("libs", "services", "examples", "proto", "tests")
+CODE_DIRECTORIES: Final = ("libs", "services", "lab", "examples", "proto", "tests")
 # Tool output and generated code are not checked.
 SKIPPED_DIRECTORIES: Final = frozenset(
     {".git", ".venv", "__pycache__", ".cache", ".dockyard", ".hypothesis", "build", "dist", "node_modules"}

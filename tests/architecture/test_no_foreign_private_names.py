@@ -70,7 +70,7 @@ def foreign_private_names(tree: ast.Module, inherited: frozenset[str] = frozense
 
 
 def test_no_private_name_of_another_package_is_used() -> None:
-    trees = dict(modules("libs", "services"))
+    trees = dict(modules("libs", "services", "lab"))
     ours = frozenset(name for tree in trees.values() for name in own_attributes(tree))
     assert [f"{path}: {name}" for path, tree in trees.items() for name in foreign_private_names(tree, ours)] == []
 

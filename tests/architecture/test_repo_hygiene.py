@@ -26,7 +26,7 @@ SECRETS = re.compile(
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*)?\)")
 # `libs/dockyard/errors.py`, `libs/dockyard/`, `libs/dockyard/errors.py::RejectedError`
 MENTION = re.compile(
-    r"`(?P<path>(?:libs|services|examples|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
+    r"`(?P<path>(?:libs|services|lab|examples|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
 )
 
 

@@ -14,7 +14,7 @@ from cart.store import CartKey, CartStore, Consistency
 from dockyard import InDoubtError, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.runtime import IdGenerator, SystemClock
-from shop.drill.cassandra_cluster import CassandraCluster, CassandraNode, run_cassandra
+from lab.drill.cassandra_cluster import CassandraCluster, CassandraNode, run_cassandra
 from tests.conformance.cart_store import QUORUM, WITH_LAMP, CartStoreConformance
 
 ONE, ALL = Consistency.ONE, Consistency.ALL

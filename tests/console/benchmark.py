@@ -16,7 +16,7 @@ from dockyard.runtime import SystemClock
 from dockyard_cli import LocalPlatform, PlatformOptions, print_stderr, temporary_platform
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.options_and_output import print_line
-from shop.cli.bench import build_target
+from lab.commands.bench import build_target
 from tests.ab_benchmark import PlatformLoadGenerator
 
 CUSTOMERS = 64

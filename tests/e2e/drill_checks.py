@@ -10,8 +10,8 @@ import sys
 import pytest
 
 from dockyard_cli import HostEnvironmentError
-from shop.drill.cassandra_cluster import check_installed
-from shop.drill.registry import DRILLS
+from lab.drill.cassandra_cluster import check_installed
+from lab.drill.registry import DRILLS
 from tests.e2e.test_readme import drill_commands
 from tests.etcd_cluster import find_etcd
 

@@ -10,7 +10,7 @@ import pytest
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from shop.load.order_generator import CoordinationMode
+from shop.coordination_modes import CoordinationMode
 from shop.service_names import PARTICIPANTS
 from tests import forked_module_runner
 from tests.conftest import PlatformFactory

@@ -10,8 +10,8 @@ from dockyard.runtime.clock import SystemClock
 from dockyard.saga.isolation_detector import CHECK_INTERVAL_SECONDS, CHECKS_UNTIL_CHANGE
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
+from lab.drill.fault_proxy import HOST, FaultProxyNetwork
 from shop.audit.runner import audit_databases
-from shop.drill.fault_proxy import HOST, FaultProxyNetwork
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient

@@ -13,8 +13,8 @@ from dockyard_cli import HOST
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
-from shop.cli.options import with_naive_allowed
-from shop.load.order_generator import CoordinationMode
+from lab.commands.options import with_naive_allowed
+from shop.coordination_modes import CoordinationMode
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations

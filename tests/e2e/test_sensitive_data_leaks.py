@@ -16,8 +16,8 @@ from redis import Redis
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
+from lab.commands.options import with_naive_allowed
 from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
-from shop.cli.options import with_naive_allowed
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from shop.tour.registry import STOPS
+from lab.tour.registry import STOPS
 
 
 def run_tour(*arguments: str, timeout_seconds: float = 300, **environ: str) -> subprocess.CompletedProcess[str]:

@@ -14,8 +14,8 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.traces.spans import Span, decode_spans
 from dockyard_cli.traces.trace_tree import find_traces
+from lab.commands.options import with_naive_allowed
 from shop import span_attributes
-from shop.cli.options import with_naive_allowed
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from shop.scopes import CARRIERS

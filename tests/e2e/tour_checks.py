@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from shop.tour.registry import STOPS
+from lab.tour.registry import STOPS
 from tests.e2e.test_tour import run_tour
 
 TOUR_TIMEOUT_SECONDS = 3600

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from dockyard_cli import ServiceSpec
 from dockyard_cli.local.platform import LocalPlatform
-from shop.drill.fault_proxy import HOST, FaultProxyNetwork
+from lab.drill.fault_proxy import HOST, FaultProxyNetwork
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
 from tests.integration.coordination.harness import (
     OUTCOME_TIMEOUT_SECONDS,

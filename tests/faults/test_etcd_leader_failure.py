@@ -13,12 +13,12 @@ from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HOST
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
+from lab.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
+from lab.drill.failover_load_client import FailoverLoadClient
+from lab.load.order_generator import OrderGenerator, OrderSize
+from lab.load.seed import seed_platform
+from lab.load.tokens import sign_tokens
 from shop.audit.runner import audit_databases
-from shop.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
-from shop.drill.failover_load_client import FailoverLoadClient
-from shop.load.order_generator import OrderGenerator, OrderSize
-from shop.load.seed import seed_platform
-from shop.load.tokens import sign_tokens
 from tests.conftest import PlatformFactory
 from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.faults.faulty_platform import FAULT_SECONDS

@@ -24,12 +24,12 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import find_free_offset
 from dockyard_cli.options_and_output import print_result, print_stderr
 from dockyard_cli.tables import ResponsiveTable
-from shop.cli.bench import build_target
-from shop.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, BenchmarkTarget
-from shop.load.http_client import HttpConnection, encode_get, encode_post
-from shop.load.order_generator import OrderGenerator, OrderSize
-from shop.load.process_stats import read_tree_cpu_seconds
-from shop.load.seed import seed_platform
+from lab.commands.bench import build_target
+from lab.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, BenchmarkTarget
+from lab.load.http_client import HttpConnection, encode_get, encode_post
+from lab.load.order_generator import OrderGenerator, OrderSize
+from lab.load.process_stats import read_tree_cpu_seconds
+from lab.load.seed import seed_platform
 from tests.architecture.source_files import ROOT
 from tests.hostile_client_benchmark.http_attacks import ATTACKS, READY, TOKEN_VARIABLE
 from tests.shop_system import SHOP

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 import uvloop
 
-from shop.load.http_client import encode_post
+from lab.load.http_client import encode_post
 
 HUGE_BYTES = 60_000_000
 CHUNK_BYTES = 1_000_000

@@ -96,7 +96,7 @@ def test_configuration_page_lists_every_cli_environment_variable() -> None:
 
 
 def test_every_setting_is_read() -> None:
-    sources = [path.read_text() for top in ("libs", "services") for path in (ROOT / top).rglob("*.py")]
+    sources = [path.read_text() for top in ("libs", "services", "lab") for path in (ROOT / top).rglob("*.py")]
     fields = {name for settings in SERVICES.values() for name in settings.model_fields}
 
     assert {name for name in fields if not any(f".{name}" in source for source in sources)} == set()

@@ -6,8 +6,8 @@ With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the page's index is regenerated first.
 import os
 import re
 
-from shop.tour.registry import STOPS
-from shop.tour.stop import Stop
+from lab.tour.registry import STOPS
+from lab.tour.stop import Stop
 from tests.architecture.source_files import ROOT
 
 PAGE = ROOT / "docs/tour.md"

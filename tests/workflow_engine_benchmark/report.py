@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
-from shop.charts import BLUE, GREEN, ORANGE, create_figure, save_figure, set_categories
-from shop.load.sql_baseline import BaselineResult
+from lab.charts import BLUE, GREEN, ORANGE, create_figure, save_figure, set_categories
+from lab.load.sql_baseline import BaselineResult
 
 CLIENTS = (1, 16, 64)
 DOCKYARD, RESTATE, DBOS, NO_ENGINE = "Dockyard", "Restate", "DBOS", "No engine"

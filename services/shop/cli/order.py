@@ -23,7 +23,7 @@ from dockyard_cli import (
     print_result,
 )
 from shop.cli.options import SignedInClient, format_money, sign_in
-from shop.load.order_generator import CoordinationMode
+from shop.coordination_modes import CoordinationMode
 from shop.scopes import ORDERS
 
 if TYPE_CHECKING:

@@ -33,7 +33,7 @@ from dockyard.saga.remote_participant import RemoteParticipant, create_remote_pa
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry import metrics, names
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from shop.drill.fault_proxy import FaultProxy
+from lab.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
 from tests.participant_commands import make_command, send_batch, summarise

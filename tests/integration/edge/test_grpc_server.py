@@ -37,7 +37,7 @@ from dockyard.runtime.grpc_connection_options import CONNECTION_AGE_SECONDS_MAX,
 from dockyard.runtime.sockets import stop_listening
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import current_traceparent, save_context
-from shop.drill.fault_proxy import FaultProxy
+from lab.drill.fault_proxy import FaultProxy
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
 from tests.tokens import allow_all

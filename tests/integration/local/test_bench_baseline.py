@@ -5,7 +5,7 @@ import os
 import asyncpg
 
 from dockyard.runtime.clock import SystemClock
-from shop.load.sql_baseline import DDL_BY_SERVICE, measure_baseline
+from lab.load.sql_baseline import DDL_BY_SERVICE, measure_baseline
 from tests.conftest import DatabaseFactory
 
 

@@ -18,7 +18,7 @@ from dockyard.db.database import Database
 from dockyard.errors import StartupError, UnavailableError
 from dockyard_cli.local.os_user import server_user
 from dockyard_cli.local.ports import free_port
-from shop.drill.fault_proxy import FaultProxyNetwork
+from lab.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.waiting import until

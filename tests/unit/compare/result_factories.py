@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from shop.compare.plan import COORDINATION_MODES, NAIVE
-from shop.compare.result import (
+from lab.compare.plan import COORDINATION_MODES, NAIVE
+from lab.compare.result import (
     SCHEMA,
     ComparisonResult,
     CoordinationModeResult,

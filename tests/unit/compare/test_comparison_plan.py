@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dockyard.errors import InvalidRequestError
-from shop.compare.plan import (
+from lab.compare.plan import (
     COORDINATION_MODES,
     GUARANTEED_MODES,
     NAIVE,

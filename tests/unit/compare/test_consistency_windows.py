@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from shop.compare.consistency_windows import (
+from lab.compare.consistency_windows import (
     OrderHistory,
     RecordedStepOperation,
     measure_inconsistency_ms,

@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from shop.compare.lines_of_code import (
+from lab.compare.lines_of_code import (
     SourceFileOrDefinition,
     count_lines,
     count_mode_lines,
     find_missing_units,
     list_source_units,
 )
-from shop.compare.plan import COORDINATION_MODES
+from lab.compare.plan import COORDINATION_MODES
 
 SOURCE = '''"""A module docstring.
 

@@ -2,11 +2,11 @@
 
 from datetime import UTC, datetime
 
+from lab.compare.consistency_windows import OrderHistory
+from lab.compare.order_history_queries import summarise_statements
+from lab.compare.resource_usage import PlatformResourceUsage, count_grpc_calls, parse_loopback_bytes
+from lab.compare.runner import attribute_violations, compute_cost
 from shop.audit.transaction_index import GuaranteeViolation
-from shop.compare.consistency_windows import OrderHistory
-from shop.compare.order_history_queries import summarise_statements
-from shop.compare.resource_usage import PlatformResourceUsage, count_grpc_calls, parse_loopback_bytes
-from shop.compare.runner import attribute_violations, compute_cost
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 NET_DEV = """Inter-|   Receive                                    |  Transmit

@@ -7,11 +7,11 @@ from pathlib import Path
 import msgspec
 from rich.console import Console
 
-from shop.cli.options import load_plotter
-from shop.compare import schema
-from shop.compare.plan import COORDINATION_MODES
-from shop.compare.result import ComparisonResult
-from shop.compare.result_table import render_comparison
+from lab.commands.options import load_plotter
+from lab.compare import schema
+from lab.compare.plan import COORDINATION_MODES
+from lab.compare.result import ComparisonResult
+from lab.compare.result_table import render_comparison
 from tests.unit.compare.result_factories import make_comparison, make_mode_result, with_violations
 
 
@@ -51,7 +51,7 @@ def test_json_names_its_schema_and_round_trips() -> None:
 
 
 def test_plot_is_a_png(tmp_path: Path) -> None:
-    load_plotter("shop.compare.plot")(make_comparison(), tmp_path / "modes.png")
+    load_plotter("lab.compare.plot")(make_comparison(), tmp_path / "modes.png")
 
     assert (tmp_path / "modes.png").read_bytes().startswith(b"\x89PNG")
 

@@ -6,7 +6,7 @@ from itertools import repeat
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from shop.drill.open_loop_load import (
+from lab.drill.open_loop_load import (
     REJECTION_STATUSES,
     ClientRetryProfile,
     OpenLoopLoadGenerator,
@@ -16,7 +16,7 @@ from shop.drill.open_loop_load import (
     count_served_by_second,
     find_recovery_second,
 )
-from shop.load.order_generator import GeneratedOrder, OrderFailureScenario
+from lab.load.order_generator import GeneratedOrder, OrderFailureScenario
 
 ORDER = GeneratedOrder("key", OrderFailureScenario.NONE, {"coordination": "orchestrated"}, "token")
 

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from dockyard_cli.run_without_safeguards import safeguards_without
-from shop.cli.drill import SUMMARIES
-from shop.cli.options import load_plotter
-from shop.drill.definition import VIOLATIONS_METRIC
-from shop.drill.registry import DRILLS
-from shop.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
+from lab.commands.drill import SUMMARIES
+from lab.commands.options import load_plotter
+from lab.drill.definition import VIOLATIONS_METRIC
+from lab.drill.registry import DRILLS
+from lab.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
 
 DRILL = replace(
     DRILLS["overload"],
@@ -62,5 +62,5 @@ def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
 
 
 def test_the_plot_is_a_png(tmp_path: Path) -> None:
-    load_plotter("shop.drill.plot")(build_report({}), tmp_path / "drill.png")
+    load_plotter("lab.drill.plot")(build_report({}), tmp_path / "drill.png")
     assert (tmp_path / "drill.png").read_bytes().startswith(b"\x89PNG")

@@ -9,13 +9,14 @@ from typer.testing import CliRunner
 
 from dockyard_cli.cli import create_app
 from dockyard_cli.local.options import PlatformOptions
+from lab.commands import demo
+from lab.commands.options import with_naive_allowed
+from lab.load.closed_loop import FinishedOrderResult, LoadResults
+from lab.load.crash_recovery_demo import EMPTY_AUDIT_REPORT, DemoResult
+from lab.load.order_generator import OrderGenerator, OrderSize
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport
-from shop.cli import demo
-from shop.cli.options import with_naive_allowed
-from shop.load.closed_loop import FinishedOrderResult, LoadResults
-from shop.load.crash_recovery_demo import EMPTY_AUDIT_REPORT, DemoResult
-from shop.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
+from shop.coordination_modes import CoordinationMode
 
 RECORD_COUNTS = {"orders": 2, "parked_orders": 0}
 UNREFUNDED = GuaranteeViolation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "250 EUR not refunded", "naive")

@@ -8,10 +8,11 @@ import msgspec
 import pytest
 
 from dockyard.errors import InDoubtError, InvalidRequestError
-from shop.load import closed_loop
-from shop.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
-from shop.load.http_client import HttpConnection
-from shop.load.order_generator import UNKNOWN_SKU, CoordinationMode, GeneratedOrder, OrderGenerator, OrderSize
+from lab.load import closed_loop
+from lab.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
+from lab.load.http_client import HttpConnection
+from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, OrderGenerator, OrderSize
+from shop.coordination_modes import CoordinationMode
 from tests.fakes.manual_clock import ManualClock
 
 HOST = "127.0.0.1"

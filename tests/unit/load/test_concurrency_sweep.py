@@ -10,12 +10,12 @@ from typer.testing import CliRunner
 
 from dockyard.errors import InvalidRequestError
 from dockyard_cli.cli import create_app
-from shop.cli.options import load_plotter
-from shop.load.benchmark import BenchmarkMetrics
-from shop.load.concurrency_sweep import LOAD_LEVELS, ConcurrencySweepResult, recursive_median, summarise_level
-from shop.load.database_usage import CommitAndStatementCounts
-from shop.load.result_tables import render_result
-from shop.load.sql_baseline import BaselineResult
+from lab.commands.options import load_plotter
+from lab.load.benchmark import BenchmarkMetrics
+from lab.load.concurrency_sweep import LOAD_LEVELS, ConcurrencySweepResult, recursive_median, summarise_level
+from lab.load.database_usage import CommitAndStatementCounts
+from lab.load.result_tables import render_result
+from lab.load.sql_baseline import BaselineResult
 
 MACHINE: dict[str, str | int | float] = {"cpu": "x86", "cores": 2, "memory_gib": 4, "system": "Linux", "python": "3.11"}
 
@@ -88,7 +88,7 @@ def test_table_shows_every_load_level_and_the_baseline() -> None:
 
 
 def test_plot_is_a_png_and_json_round_trips(tmp_path: Path) -> None:
-    load_plotter("shop.load.plot")(make_sweep(), tmp_path / "sweep.png")
+    load_plotter("lab.load.plot")(make_sweep(), tmp_path / "sweep.png")
     assert (tmp_path / "sweep.png").read_bytes().startswith(b"\x89PNG")
     assert msgspec.json.decode(msgspec.json.encode(make_sweep()), type=ConcurrencySweepResult) == make_sweep()
 

@@ -12,13 +12,13 @@ from dockyard.errors import DockyardError, PermissionDeniedError, Unauthenticate
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HostEnvironmentError
 from dockyard_cli.remote_deployment import RemoteDeployment
-from shop.compare.order_placement import OrderPlacementResults, place_orders
-from shop.drill.failover_load_client import FailoverLoadClient
-from shop.drill.load_subprocess import run_in_subprocess
-from shop.drill.open_loop_load import OpenLoopLoadGenerator
-from shop.load.closed_loop import LoadResults, run_closed_loop
-from shop.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
-from shop.load.tokens import sign_tokens
+from lab.compare.order_placement import OrderPlacementResults, place_orders
+from lab.drill.failover_load_client import FailoverLoadClient
+from lab.drill.load_subprocess import run_in_subprocess
+from lab.drill.open_loop_load import OpenLoopLoadGenerator
+from lab.load.closed_loop import LoadResults, run_closed_loop
+from lab.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
+from lab.load.tokens import sign_tokens
 from tests.tokens import ISSUER
 from tests.unit.load.test_closed_loop_client import HOST, StubHttpResponse, stub_order_service
 from tests.waiting import WAIT_TIMEOUT_SECONDS

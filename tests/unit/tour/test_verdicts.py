@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from dockyard_cli import HostEnvironmentError
-from shop.cli.tour import tour
-from shop.tour.lab import Lab
-from shop.tour.registry import STOPS
-from shop.tour.stop import Observation, Outcome, Stop, at_least, at_most, exactly, guarantee, visit
+from lab.commands.tour import tour
+from lab.tour.lab import Lab
+from lab.tour.registry import STOPS
+from lab.tour.stop import Observation, Outcome, Stop, at_least, at_most, exactly, guarantee, visit
 
 FAULT, NO_FAULT = at_least("faults", 1, 1), at_least("faults", 0, 1)
 KEPT, LOST = guarantee(exactly("lost", 0, 0)), guarantee(exactly("lost", 3, 0))
@@ -80,7 +80,7 @@ def test_the_command_continues_after_a_failed_stop_and_exits_with_1(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stops = {"first": build_stop([KEPT], [KEPT]), "second": build_stop([KEPT], [LOST])}
-    monkeypatch.setattr("shop.tour.registry.STOPS", stops)
+    monkeypatch.setattr("lab.tour.registry.STOPS", stops)
 
     with pytest.raises(SystemExit, match=r"^1$"):
         tour(run_all=True, as_json=True)

@@ -1,0 +1,186 @@
+"""The `dockyard demo` command, which runs the crash recovery demo and prints its summary."""
+
+import sys
+from collections import Counter
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dockyard_cli import EXIT_FAILED, HomeOption, JsonOption, ensure_platform, print_result
+from shop.coordination_modes import CoordinationMode
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from dockyard_cli import PlatformEndpoints
+    from lab.load.crash_recovery_demo import DemoResult
+
+ORDERS_MAX = 100_000
+# Without a terminal there is no progress bar, so a progress line is printed after this many orders.
+PROGRESS_INTERVAL_ORDERS = 50
+DISPLAY_LINES_MAX = 10
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(demo)
+
+
+def demo(
+    home: HomeOption,
+    orders: Annotated[int, typer.Option(min=1, max=ORDERS_MAX, help="Number of orders to place.")] = 500,
+    coordination: Annotated[
+        CoordinationMode, typer.Option(help="Coordination mode; naive is expected to fail.")
+    ] = CoordinationMode.ORCHESTRATED,
+    keep: Annotated[bool, typer.Option("--keep", help="Leave the platform running after the demo.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Place orders, kill two services, and check that nothing was lost.
+
+    Places TPC-C-style orders and kills the payment and order services while they are in flight. Then ships some orders
+    and audits all databases. Starts the platform if it is not running. Kills nothing in a `--target` deployment.
+
+    Exits with code 1 if an order is lost, parked or has an unexpected outcome, or if the audit finds a violation. This
+    is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
+    was started without `--set order.allow_naive=true`.
+    """
+    from dockyard.runtime import SystemClock
+    from dockyard_cli import PlatformOptions
+    from lab.commands.options import with_naive_allowed
+
+    options = PlatformOptions.from_environ()
+    if coordination is CoordinationMode.NAIVE:
+        options = with_naive_allowed(options)
+    with ensure_platform(home, options, keep=keep) as platform:
+        result = _run_demo(platform, orders, coordination, SystemClock())
+    summary = _summarise(result, orders)
+    print_result(summary, as_json, lambda: _render(result, summary))
+    if summary["finished"] != orders or summary["violations"] or summary["parked"] or result.unexpected_outcomes:
+        sys.exit(EXIT_FAILED)
+
+
+def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clock: Any) -> "DemoResult":
+    import uvloop
+    from rich.console import Console
+    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+
+    from dockyard_cli import PlainTextLine
+    from lab.load.crash_recovery_demo import DemoRunner
+
+    console = Console(stderr=True)
+    columns = (TextColumn("orders finished"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+    with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
+        task = bar.add_task("orders", total=orders)
+
+        def progress(done: int, total: int, message: str) -> None:
+            bar.update(task, completed=done, total=total)
+            if message:
+                bar.console.print(PlainTextLine(f"[{done}/{total}] {message}"))
+            elif not console.is_terminal and done % PROGRESS_INTERVAL_ORDERS == 0:
+                console.print(PlainTextLine(f"[{done}/{total}] orders finished"))
+
+        return uvloop.run(DemoRunner(platform, orders, coordination, clock, progress).run())
+
+
+def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
+    tally = result.results
+    return {
+        "coordination": result.coordination,
+        "placed": len(tally.finished) + len(tally.failed),
+        "finished": len(tally.finished),
+        "shipped": result.shipped,
+        "parked": result.report.counts.get("parked_orders", 0),
+        "violations": len(result.violations),
+        "violations_by_coordination": result.report.count_by_coordination(),
+        "kills": len(result.kills),
+        "killed": [service for service, _ in result.kills],
+        "outcomes": dict(tally.count_outcomes().most_common()),
+        "unexpected_outcomes": list(result.unexpected_outcomes),
+        "failed": [message for _, message in tally.failed],
+        "retried": sum(order.attempts > 1 for order in tally.finished),
+        "seconds": round(result.seconds, 1),
+        "p50_ms": tally.latency_ms(0.5),
+        "p99_ms": tally.latency_ms(0.99),
+        "settled": result.report.settled,
+        "checked": result.report.counts,
+        "violation_details": result.violations,
+        "orders": orders,
+    }
+
+
+def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli import PlainTextLine, ResponsiveTable
+
+    outcomes = ResponsiveTable("outcome", "orders", title="Order outcomes")
+    for outcome, count in summary["outcomes"].items():
+        outcomes.add_row(outcome, str(count))
+    parts: list[RenderableType] = [outcomes]
+    if result.timeline is not None:
+        timeline = ResponsiveTable(
+            "time", "service", "event", "detail", title=f"Example timeline: order {result.timeline.order_id}"
+        )
+        for entry in result.timeline.entries:
+            timeline.add_row(entry.at[11:23], entry.service, entry.description, entry.detail.replace("=", ": "))
+        parts.append(timeline)
+    parts.append(
+        PlainTextLine(
+            f"{summary['finished']} of {summary['placed']} orders finished in {summary['seconds']} s "
+            f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms); "
+            f"{summary['retried']} needed a client retry, {summary['parked']} parked"
+        )
+    )
+    parts.append(PlainTextLine(f"services killed during the run: {', '.join(summary['killed']) or 'none'}"))
+    parts.append(PlainTextLine(f"shipped {result.shipped} of the confirmed orders"))
+    parts += [
+        PlainTextLine(line, "bold red")
+        for line in _truncate([f"unexpected outcome: {outcome}" for outcome in result.unexpected_outcomes])
+    ]
+    parts += [
+        PlainTextLine(line, "red") for line in _truncate([f"order failed: {message}" for message in summary["failed"]])
+    ]
+    if result.violations:
+        parts.append(_violations_table(result))
+    checked = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in summary["checked"].items())
+    parts.append(PlainTextLine(f"audited {checked}"))
+    parts.append(PlainTextLine(_format_verdict(result), "bold red" if result.violations else "bold green"))
+    return Group(*parts)
+
+
+def _truncate(lines: list[str]) -> list[str]:
+    """Limit a list of output lines to `DISPLAY_LINES_MAX`, and add a line with the number omitted."""
+    more = [f"… and {len(lines) - DISPLAY_LINES_MAX} more (see --json)"] if len(lines) > DISPLAY_LINES_MAX else []
+    return lines[:DISPLAY_LINES_MAX] + more
+
+
+def _violations_table(result: "DemoResult") -> "RenderableType":
+    """Build a table with the number of violations of each audit rule, and one example of each."""
+    from dockyard_cli import ResponsiveTable
+
+    kinds = Counter((violation.guarantee, violation.rule, violation.coordination) for violation in result.violations)
+    examples = {
+        (violation.guarantee, violation.rule, violation.coordination): violation
+        for violation in reversed(result.violations)
+    }
+    table = ResponsiveTable("guarantee", "rule", "coordination", "count", "example", title="Violations")
+    for kind, count in sorted(kinds.items()):
+        violation = examples[kind]
+        table.add_row(
+            *kind[:2], violation.coordination or "–", str(count), f"{' '.join(violation.ids)}: {violation.message}"
+        )
+    return table
+
+
+def _format_verdict(result: "DemoResult") -> str:
+    if not result.report.counts:
+        return "audit skipped because the target file lists no databases: run `dockyard audit` where they are reachable"
+    if not result.violations:
+        return "no violations: all guarantees hold"
+    counts = ", ".join(
+        f"{count} {mode or 'not tied to an order'}" for mode, count in result.report.count_by_coordination().items()
+    )
+    verdict = f"{len(result.violations)} violations ({counts})"
+    if result.coordination == CoordinationMode.NAIVE:
+        expected = "as expected, because naive mode has no saga log and no compensation"
+        return f"{verdict}, {expected}; later audits of this data will report them too"
+    return verdict

@@ -1,0 +1,118 @@
+"""The `dockyard drill` commands, which test the platform under failures and overload."""
+
+import sys
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dockyard_cli import EXIT_FAILED, JsonOption, exit_codes_help, print_result, print_stderr
+from lab.commands.options import PlotOption, load_plotter
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from lab.drill.definition import DrillDefinition
+    from lab.drill.report import DrillReport, DrillRunResult
+
+# The help texts are here so that listing the commands does not import the drills.
+SUMMARIES = {
+    "overload": "Send orders at three times the platform's capacity.",
+    "breaker": "Make the payment provider accept every request and never respond.",
+    "retry-storm": "Make every call to the payment provider fail.",
+    "metastable": "Send a short load spike of customers that retry.",
+    "noisy-neighbour": "Let one customer send more orders than the platform can handle.",
+    "rolling-restart": "Replace every service's process under load.",
+    "kill": "Kill each process in turn, with two replicas per service.",
+    "freeze": "Freeze the busiest replica of the order service for longer than its lease.",
+    "partition": "Cut one replica of the order service off from its database.",
+    "database-restart": "Kill the database server repeatedly, and let it restart each time.",
+    "failover": "Kill and partition the PostgreSQL primary in turn, and let Patroni promote a standby.",
+    "redis-failover": "Kill the Redis primary repeatedly, and let Sentinel promote a replica that lags.",
+    "recovery": "Kill the only order process while thousands of orders are in flight.",
+    "cassandra": "Freeze, kill and replace Cassandra nodes while several devices edit each cart.",
+    "cap": "Partition the shop, and show what each side still serves.",
+}
+DETAILS = """
+
+Runs on a temporary platform, and then on a control group without the protection. The drill passes if the audit is
+clean, its objectives are met and it beats the control group. Latency, goodput and memory budgets are only reported.
+"""
+
+SecondsOption = Annotated[float, typer.Option(min=5, max=1800, help="Duration of the load or fault.")]
+ControlOption = Annotated[bool, typer.Option(help="Also run the control group.")]
+
+
+def register(app: typer.Typer) -> None:
+    drills = typer.Typer(no_args_is_help=True, help="Run a failure or overload drill.")
+    for name, summary in SUMMARIES.items():
+        _add_command(drills, name, summary)
+    app.add_typer(drills, name="drill")
+
+
+def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
+    @drills.command(name, help=summary + DETAILS, epilog=exit_codes_help("an objective was missed"))
+    def drill(
+        seconds: SecondsOption = 30.0,
+        control: ControlOption = True,
+        plot: PlotOption = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        from lab.drill.registry import DRILLS
+
+        draw = None if plot is None else load_plotter("lab.drill.plot")
+        selected = DRILLS[name]
+        protected_run = _run(selected, seconds, protected=True)
+        control_run = _run(selected, seconds, protected=False) if control and selected.comparison else None
+        report = selected.build_report(protected_run, control_run)
+        if draw is not None and plot is not None:
+            draw(report, plot)
+            print_stderr(f"chart saved to {plot}")
+        print_result(report, as_json, lambda: _render(report))
+        if not report.passed:
+            sys.exit(EXIT_FAILED)
+
+
+def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "DrillRunResult":
+    import uvloop
+
+    print_stderr("starting the protected platform" if protected else "starting the control group")
+    with drill.start(print_stderr, protected=protected) as env:
+        return uvloop.run(drill.run(env, seconds, protected=protected))
+
+
+def _render(report: "DrillReport") -> "RenderableType":
+    from rich.console import Group
+
+    from dockyard_cli import PlainTextLine, ResponsiveTable
+    from lab.drill.report import format_metric
+
+    tables = []
+    for kind, checks, colour in (("objective", report.objectives, "red"), ("budget", report.budgets, "yellow")):
+        table = ResponsiveTable(kind, "measured", "target", "")
+        for item in checks:
+            table.add_row(
+                item.metric,
+                item.measured,
+                item.target,
+                "met" if item.met else "missed",
+                style="" if item.met else colour,
+            )
+        if checks:
+            tables.append(table)
+    names = ["protected", "control group"][: len(report.runs)]
+    runs = ResponsiveTable("metric", *names, right=names)
+    for metric in report.runs[0].metrics:
+        runs.add_row(metric, *(format_metric(run.metrics[metric]) for run in report.runs))
+    for outcome in sorted({item for run in report.runs for item in run.outcomes}):
+        runs.add_row(f"customers: {outcome}", *(str(run.outcomes.get(outcome, 0)) for run in report.runs))
+    observations = []
+    for name, run in zip(names, report.runs, strict=True):
+        if run.observations:
+            observations += [PlainTextLine(f"{name}:", "bold"), *map(PlainTextLine, run.observations)]
+    return Group(
+        PlainTextLine(report.hypothesis, "bold"),
+        *observations,
+        runs,
+        *tables,
+        PlainTextLine("passed" if report.passed else "failed", "bold"),
+    )

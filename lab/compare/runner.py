@@ -1,0 +1,438 @@
+"""The runner of `dockyard compare`, which benchmarks each coordination mode, kills services and audits."""
+
+import asyncio
+import os
+import signal
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import partial
+from itertools import islice
+from pathlib import Path
+
+from dockyard.db import connect
+from dockyard.errors import NotFoundError
+from dockyard.runtime import Clock, IdGenerator
+from dockyard_cli import LocalPlatform
+from lab.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms, quantile
+from lab.compare.lines_of_code import count_mode_lines
+from lab.compare.order_history_queries import fetch_lifecycles, fetch_owning_order_ids, fetch_statement_summary
+from lab.compare.order_placement import OrderPlacementResults, place_orders, wait_until
+from lab.compare.plan import ComparisonPlan, PlannedLoadSlice, get_order_timeout_seconds, plan_slices
+from lab.compare.resource_usage import PlatformResourceUsage, ResourceMeter
+from lab.compare.result import (
+    SCHEMA,
+    ComparisonResult,
+    CoordinationModeResult,
+    FaultPhaseResult,
+    LinesOfCode,
+    Percentiles,
+    RejectedOrderBillingSummary,
+    ResourceUsagePerOrder,
+)
+from lab.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, BenchmarkTarget
+from lab.load.crash_recovery_demo import KILL_SCHEDULE, SCENARIO_SHARES
+from lab.load.machine_info import describe_machine
+from lab.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
+from lab.load.seed import seed_platform
+from lab.load.tokens import sign_tokens
+from shop.audit.runner import audit_databases
+from shop.audit.transaction_index import GuaranteeViolation
+
+IDLE_MEASUREMENT_SECONDS = 3.0
+SETTLE_TIMEOUT_SECONDS = 60.0
+# The platform counts as quiet after this period without progress. The wait for that ends at the timeout.
+QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
+POLL_INTERVAL_SECONDS = 0.1
+# A lower bound that prevents a division by zero if no order of a slice finishes.
+SLICE_SECONDS_MIN = 0.001
+SERVERS = ("postgres", "redis")
+UNATTRIBUTED = ""
+
+IN_FLIGHT_SAGAS_SQL = "SELECT count(*) FROM sagas WHERE status IN ('running', 'compensating')"
+IN_FLIGHT_CHOREOGRAPHIES_SQL = "SELECT count(*) FROM choreographies WHERE status IN ('running', 'aborted')"
+LAST_EVENT_SQL = "SELECT pg_sequence_last_value(pg_get_serial_sequence('events', 'sequence')::regclass)"
+
+ProgressCallback = Callable[[str], None]
+
+
+@dataclass(slots=True)
+class RawModeMeasurements:
+    """The order outcomes, durations and resource usage collected so far while benchmarking one coordination mode."""
+
+    results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
+    seconds: float = 0.0
+    orders_per_s: list[float] = field(default_factory=list)
+    usage: PlatformResourceUsage = field(default_factory=PlatformResourceUsage)
+    fault_results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
+    fault_seconds: float = 0.0
+    killed: list[str] = field(default_factory=list)
+
+
+class ComparisonRunner:
+    """A runner that benchmarks the checkout coordination modes on a local platform that has no other clients."""
+
+    def __init__(
+        self, plan: ComparisonPlan, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback
+    ) -> None:
+        self._plan = plan
+        self._platform = platform
+        self._clock = clock
+        self._on_progress = on_progress
+        self._target = build_target(platform)
+        self._run_id = IdGenerator(clock).new("compare")
+        self._measurements = {coordination: RawModeMeasurements() for coordination in plan.modes}
+        self._meter = ResourceMeter(self._target, platform.redis_url)
+
+    async def run(self) -> ComparisonResult:
+        """Measure every coordination mode with and without crashes, audit the databases, and return the results.
+
+        Raises:
+            UnavailableError: If a service or database cannot be reached.
+        """
+        started_at = self._clock.monotonic()
+        load_average = os.getloadavg()[0]
+        self._on_progress("loading 1,000 products and two carriers")
+        await seed_platform(
+            self._target.addresses,
+            self._clock,
+            token=self._target.tokens.staff,
+            run_id=self._run_id,
+            stock=INITIAL_STOCK,
+            parcels_per_day=PARCELS_PER_DAY,
+        )
+        async with self._meter as meter:
+            machine = describe_machine() | {
+                "postgres": await meter.fetch_postgres_version(),
+                "redis": await meter.fetch_redis_version(),
+                "data_filesystem": get_filesystem_type(self._platform.home.path),
+                "load_average_at_start": round(load_average, 2),
+            }
+            await self._wait_until_quiet()
+            idle = await self._measure_idle()
+            measured_from = await self._measure_slices()
+        faults_from = await self._run_fault_phase()
+        modes, unattributed = await self._build_results(measured_from, faults_from)
+        return ComparisonResult(
+            schema=SCHEMA,
+            seed=self._plan.seed,
+            orders_per_mode=self._plan.orders,
+            customers=self._plan.customers,
+            rounds=self._plan.rounds,
+            rejected_share=REJECTED_SHARE,
+            seconds=round(self._clock.monotonic() - started_at, 1),
+            machine=machine,
+            idle_per_s=idle,
+            modes=modes,
+            unattributed_violations=unattributed,
+        )
+
+    # Measurement
+
+    async def _measure_idle(self) -> Mapping[str, float]:
+        """Measure the platform's resource usage per second without load. The per-order costs include this usage."""
+        self._on_progress(f"measuring the idle platform for {IDLE_MEASUREMENT_SECONDS:.0f} s")
+        before, started_at = await self._meter.read(), self._clock.monotonic()
+        await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
+        cost = compute_cost(await self._meter.read() - before, self._clock.monotonic() - started_at)
+        return {
+            "cpu_ms": cost.cpu_ms,
+            "writing_transactions": cost.writing_transactions,
+            "wal_bytes": cost.wal_bytes,
+            "grpc_calls": cost.grpc_calls,
+            "loopback_bytes": cost.loopback_bytes,
+        }
+
+    async def _measure_slices(self) -> datetime:
+        """Warm up each coordination mode, then run and measure all planned batches of orders.
+
+        Returns the time at which the warm-up ended and the measurement began.
+        """
+        generators = {
+            coordination: iter(
+                self._create_generator(coordination, {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0)
+            )
+            for coordination in self._measurements
+        }
+        for coordination, generator in generators.items():
+            self._on_progress(f"{coordination}: warming up with {self._plan.warm_up_orders} orders")
+            await self._place_orders(
+                coordination, list(islice(generator, self._plan.warm_up_orders)), OrderPlacementResults()
+            )
+            await self._wait_until_quiet()
+        measured_from = self._clock.now()
+        slices = plan_slices(self._plan)
+        for number, next_slice in enumerate(slices, 1):
+            orders_per_s = await self._run_slice(
+                next_slice, list(islice(generators[next_slice.coordination], next_slice.orders))
+            )
+            self._on_progress(
+                f"[{number}/{len(slices)}] {next_slice.coordination}: {next_slice.orders} orders, "
+                f"{orders_per_s:.0f} orders/s"
+            )
+        return measured_from
+
+    async def _run_slice(self, planned: PlannedLoadSlice, orders: Sequence[GeneratedOrder]) -> float:
+        measurements, results = self._measurements[planned.coordination], OrderPlacementResults()
+        before, started_at = await self._meter.read(), self._clock.monotonic()
+        await self._place_orders(planned.coordination, orders, results)
+        seconds = max(results.last_finished_at - started_at, SLICE_SECONDS_MIN)
+        await self._wait_until_quiet()
+        measurements.usage += await self._meter.read() - before
+        measurements.seconds += seconds
+        measurements.orders_per_s.append(len(results.finished) / seconds)
+        measurements.results.add(results)
+        return len(results.finished) / seconds
+
+    async def _run_fault_phase(self) -> datetime:
+        """Place orders in each coordination mode while killing services, and return the phase's start time."""
+        started_at = self._clock.now()
+        for coordination, measurements in self._measurements.items():
+            self._on_progress(f"{coordination}: placing {self._plan.fault_orders} orders while killing services")
+            orders = list(islice(self._create_generator(coordination, SCENARIO_SHARES, 1), self._plan.fault_orders))
+            mode_started_at = self._clock.monotonic()
+            async with asyncio.TaskGroup() as group:
+                placement = group.create_task(self._place_orders(coordination, orders, measurements.fault_results))
+                group.create_task(self._kill_services(measurements, placement.done))
+            measurements.fault_seconds = self._clock.monotonic() - mode_started_at
+            await asyncio.to_thread(self._wait_all_ready)
+            await self._wait_until_quiet()
+            timed_out = len(measurements.fault_results.timed_out)
+            self._on_progress(
+                f"{coordination}: {len(measurements.fault_results.finished)} orders finished, {timed_out} timed out"
+            )
+        return started_at
+
+    async def _kill_services(self, measurements: RawModeMeasurements, is_finished: Callable[[], bool]) -> None:
+        for share, service in KILL_SCHEDULE:
+            threshold = share * self._plan.fault_orders
+            if not await wait_until(
+                partial(measurements.fault_results.has_reached, threshold), self._clock, is_finished
+            ):
+                return
+            try:
+                self._platform.kill(service, signal.SIGKILL)
+            except NotFoundError:
+                continue  # The service is restarting and has no process to kill.
+            measurements.killed.append(service)
+            self._on_progress(f"  killed the {service} service with SIGKILL")
+
+    def _wait_all_ready(self) -> None:
+        for name in self._platform.services:
+            self._platform.wait_ready(name)
+
+    def _create_generator(
+        self, coordination: str, shares: Mapping[OrderFailureScenario, float], phase: int
+    ) -> OrderGenerator:
+        """Create a generator of test orders that are the same in every coordination mode, but with distinct keys."""
+        key_prefix, tokens = f"{self._run_id}-{coordination}-{phase}", self._target.tokens.customers
+        return OrderGenerator(self._plan.seed + phase, shares, OrderSize.ONE, key_prefix, coordination, tokens=tokens)
+
+    async def _place_orders(
+        self, coordination: str, orders: Sequence[GeneratedOrder], results: OrderPlacementResults
+    ) -> None:
+        address = self._target.addresses["order"]
+        await place_orders(
+            address, orders, self._plan.customers, get_order_timeout_seconds(coordination), self._clock, results
+        )
+
+    async def _wait_until_quiet(self) -> None:
+        """Wait, up to a timeout, until no checkout is in flight and no new order events appear.
+
+        The background work that follows a batch of orders then counts towards the batch's cost.
+        """
+        connection = await connect(self._target.database_urls["order"])
+        try:
+            has_choreographies = await connection.fetchval("SELECT to_regclass('choreographies') IS NOT NULL")
+            deadline, quiet_since, previous = (
+                self._clock.monotonic() + QUIET_TIMEOUT_SECONDS,
+                self._clock.monotonic(),
+                None,
+            )
+            while self._clock.monotonic() < deadline:
+                in_flight = await connection.fetchval(IN_FLIGHT_SAGAS_SQL)
+                if has_choreographies:
+                    in_flight += await connection.fetchval(IN_FLIGHT_CHOREOGRAPHIES_SQL)
+                current = (await connection.fetchval(LAST_EVENT_SQL), in_flight)
+                if in_flight or current != previous:
+                    quiet_since, previous = self._clock.monotonic(), current
+                elif self._clock.monotonic() - quiet_since >= QUIET_PERIOD_SECONDS:
+                    return
+                await self._clock.sleep(POLL_INTERVAL_SECONDS)
+        finally:
+            await connection.close()
+
+    # Results
+
+    async def _build_results(
+        self, measured_from: datetime, faults_from: datetime
+    ) -> tuple[tuple[CoordinationModeResult, ...], int]:
+        self._on_progress("auditing the databases")
+        urls = self._target.database_urls
+        report = await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._on_progress)
+        lifecycles = await fetch_lifecycles(urls)
+        attributed = attribute_violations(report.violations, lifecycles, await fetch_owning_order_ids(urls))
+        modes = []
+        for coordination, measurements in self._measurements.items():
+            mode_orders = [lifecycle for lifecycle in lifecycles.values() if lifecycle.coordination == coordination]
+            audit = ModeAuditSummary(
+                lifecycles=[
+                    lifecycle for lifecycle in mode_orders if measured_from <= lifecycle.placed_at < faults_from
+                ],
+                violations=[
+                    item
+                    for item, lifecycle in attributed[coordination]
+                    if lifecycle is None or measured_from <= lifecycle.placed_at < faults_from
+                ],
+                fault_violations=[
+                    item
+                    for item, lifecycle in attributed[coordination]
+                    if lifecycle is not None and lifecycle.placed_at >= faults_from
+                ],
+                warm_up_violations=sum(
+                    lifecycle is not None and lifecycle.placed_at < measured_from
+                    for _, lifecycle in attributed[coordination]
+                ),
+            )
+            rejected_ids = [
+                item.order_id
+                for item in measurements.results.finished
+                if item.order.scenario is OrderFailureScenario.UNSERVED_ZONE and item.status == "rejected"
+            ]
+            summary = await fetch_statement_summary(urls, rejected_ids)
+            rejected = RejectedOrderBillingSummary(
+                summary.orders, summary.statements, summary.lines_per_order, summary.unrefunded_minor_units
+            )
+            modes.append(build_mode_result(coordination, measurements, audit, rejected))
+        return tuple(modes), len(attributed[UNATTRIBUTED])
+
+
+@dataclass(frozen=True, slots=True)
+class ModeAuditSummary:
+    """The audit findings for one benchmarked coordination mode: its order histories and its violations.
+
+    Violations are split by phase: warm-up, measurement, and the phase in which services are killed.
+    """
+
+    lifecycles: Sequence[OrderHistory]
+    violations: Sequence[GuaranteeViolation]
+    fault_violations: Sequence[GuaranteeViolation]
+    warm_up_violations: int
+
+
+def attribute_violations(
+    violations: Sequence[GuaranteeViolation],
+    lifecycles: Mapping[str, OrderHistory],
+    owning_order_ids: Mapping[str, str],
+) -> Mapping[str, list[tuple[GuaranteeViolation, OrderHistory | None]]]:
+    """Group audit violations by coordination mode, pairing each with the history of its order, if any.
+
+    Violations that belong to no mode are under the key "". `owning_order_ids` maps payment and shipment ids to order
+    ids.
+    """
+    attributed: dict[str, list[tuple[GuaranteeViolation, OrderHistory | None]]] = defaultdict(list)
+    for violation in violations:
+        order_ids = (owning_order_ids.get(id_, id_) for id_ in violation.ids)
+        lifecycle = next((lifecycles[order_id] for order_id in order_ids if order_id in lifecycles), None)
+        attributed[
+            violation.coordination or (lifecycle.coordination if lifecycle is not None else UNATTRIBUTED)
+        ].append((violation, lifecycle))
+    return attributed
+
+
+def build_mode_result(
+    coordination: str, measurements: RawModeMeasurements, audit: ModeAuditSummary, rejected: RejectedOrderBillingSummary
+) -> CoordinationModeResult:
+    """Compute the reported result of one coordination mode from its raw measurements and audit findings."""
+    results, windows_ms = measurements.results, [measure_inconsistency_ms(lifecycle) for lifecycle in audit.lifecycles]
+    return CoordinationModeResult(
+        coordination=coordination,
+        orders=results.count,
+        finished=len(results.finished),
+        unfinished=len(results.timed_out),
+        failed=len(results.failed),
+        outcomes=dict(results.count_outcomes().most_common()),
+        orders_per_s=round(len(results.finished) / max(measurements.seconds, SLICE_SECONDS_MIN), 1),
+        orders_per_s_by_slice=tuple(round(rate, 1) for rate in measurements.orders_per_s),
+        latency_ms=compute_percentiles([result.latency_seconds * 1000 for result in results.finished]),
+        cost_per_order=compute_cost(measurements.usage, max(len(results.finished), 1)),
+        stock_held_ms=compute_percentiles(
+            [ms for lifecycle in audit.lifecycles if (ms := measure_stock_held_ms(lifecycle)) is not None]
+        ),
+        inconsistent_ms=compute_percentiles([ms for ms in windows_ms if ms is not None]),
+        never_consistent=sum(ms is None for ms in windows_ms),
+        rejected_by_shipping=rejected,
+        violations=len(audit.violations),
+        orders_violated=_count_orders(audit.violations),
+        rules=_count_by_rule(audit.violations),
+        warm_up_violations=audit.warm_up_violations,
+        faults=build_fault_result(measurements, audit.fault_violations),
+        lines_of_code=LinesOfCode(*count_mode_lines(coordination)),
+    )
+
+
+def build_fault_result(measurements: RawModeMeasurements, violations: Sequence[GuaranteeViolation]) -> FaultPhaseResult:
+    results = measurements.fault_results
+    return FaultPhaseResult(
+        orders=results.count,
+        finished=len(results.finished),
+        unfinished=len(results.timed_out),
+        failed=len(results.failed),
+        killed=tuple(measurements.killed),
+        seconds=round(measurements.fault_seconds, 1),
+        outcomes=dict(results.count_outcomes().most_common()),
+        violations=len(violations),
+        orders_violated=_count_orders(violations),
+        rules=_count_by_rule(violations),
+    )
+
+
+def _count_orders(violations: Sequence[GuaranteeViolation]) -> int:
+    return len({violation.ids[0] for violation in violations})
+
+
+def _count_by_rule(violations: Sequence[GuaranteeViolation]) -> dict[str, int]:
+    return dict(Counter(f"{violation.guarantee} {violation.rule}" for violation in violations).most_common())
+
+
+def compute_percentiles(values: Sequence[float]) -> Percentiles:
+    """Return the count, median, 99th percentile and maximum of the values."""
+    return Percentiles(
+        len(values), round(quantile(values, 0.5), 1), round(quantile(values, 0.99), 1), round(max(values, default=0), 1)
+    )
+
+
+def compute_cost(usage: PlatformResourceUsage, divisor: float) -> ResourceUsagePerOrder:
+    """Convert total CPU, database and network usage to averages, dividing by a number of orders or seconds."""
+    cpu = {name: round(seconds * 1000 / divisor, 2) for name, seconds in usage.cpu_seconds.items()}
+    return ResourceUsagePerOrder(
+        cpu_ms=round(sum(usage.cpu_seconds.values()) * 1000 / divisor, 2),
+        cpu_ms_by_process=dict(sorted(cpu.items(), key=lambda item: -item[1])),
+        writing_transactions=round(usage.transactions / divisor, 2),
+        wal_bytes=round(usage.wal_bytes / divisor),
+        messages=round(usage.messages / divisor, 2),
+        redis_bytes=round(usage.redis_bytes / divisor),
+        grpc_calls=round(usage.grpc_calls / divisor, 2),
+        loopback_bytes=round(usage.loopback_bytes / divisor),
+    )
+
+
+def build_target(platform: LocalPlatform) -> BenchmarkTarget:
+    """Collect the addresses, tokens, database URLs and process ids needed to benchmark a local platform.
+
+    The platform must have started its own PostgreSQL and Redis.
+    """
+    addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
+    pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
+    return BenchmarkTarget(addresses, sign_tokens(platform), platform.database_urls, pids, platform.admin_urls)
+
+
+def get_filesystem_type(path: Path) -> str:
+    """Return the type of the file system that contains `path`, such as "ext4" or "tmpfs", or "unknown"."""
+    mounts = Path("/proc/mounts")
+    if not mounts.exists():
+        return "unknown"
+    entries = [line.split() for line in mounts.read_text().splitlines()]
+    matches = [entry for entry in entries if path.resolve().is_relative_to(entry[1])]
+    return max(matches, key=lambda entry: len(entry[1]))[2] if matches else "unknown"

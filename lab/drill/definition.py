@@ -1,0 +1,118 @@
+"""The definition of a drill, an experiment that tests a safeguard under injected failures or overload.
+
+A drill has a hypothesis, a scenario that tests it, and usually a control group that runs without the safeguard.
+"""
+
+import gc
+from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass, field, replace
+from typing import Any, Protocol
+
+from dockyard.runtime import SystemClock
+from dockyard_cli import PlatformOptions, temporary_platform
+from lab.drill.environment import DrillEnvironment, ProgressCallback
+from lab.drill.open_loop_load import raise_open_file_limit
+from lab.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
+
+# The value is None if some orders never reach a final state.
+VIOLATIONS_METRIC = "audit violations"
+
+
+class DrillScenarioFunction(Protocol):
+    """Protocol for a drill's scenario function, which applies load and faults and returns the measurements.
+
+    The scenario lasts about `seconds`. `protected` is False in the control run, which lacks the safeguard under test.
+    """
+
+    def __call__(
+        self, env: DrillEnvironment, seconds: float, *, protected: bool
+    ) -> Coroutine[Any, Any, DrillRunResult]: ...
+
+
+class StartServersFunction(Protocol):
+    """Protocol for a context manager that runs a drill's additional servers or proxies.
+
+    It yields the options with which the platform uses them, and a handle that becomes `DrillEnvironment.servers`.
+    """
+
+    def __call__(
+        self, options: PlatformOptions, *, protected: bool
+    ) -> AbstractContextManager[tuple[PlatformOptions, object]]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class DrillDefinition:
+    """The definition of a failure or overload drill: its scenario, pass criteria and platform configuration.
+
+    A drill passes if the audit is clean, it meets its objectives, and it does better than its control group.
+
+    Attributes:
+        objectives: Limits that must hold on any machine, such as "no order fails".
+        budgets: Targets for latency, goodput and memory. They depend on the machine, so a miss is only reported.
+        comparison: The metric to compare with the control group. A drill without one has no control group.
+        disabled_in_control: Per service, the safeguards that the control group lacks
+            (see `PlatformOptions.disabled_safeguards`).
+        disabled_in_protected: Per service, the safeguards that the protected platform lacks.
+        replicas: Processes per service on the protected platform. The control group has one each.
+        environ: Per service, additional settings of the protected platform.
+        start_servers: Starts whatever the platform needs in addition to its own processes.
+    """
+
+    name: str
+    hypothesis: str
+    scenario: DrillScenarioFunction
+    objectives: Sequence[MetricUpperLimit | MetricLowerLimit] = ()
+    budgets: Sequence[MetricUpperLimit | MetricLowerLimit] = ()
+    comparison: ControlGroupCriterion | None = None
+    disabled_in_control: Mapping[str, str] = field(default_factory=dict)
+    disabled_in_protected: Mapping[str, str] = field(default_factory=dict)
+    replicas: Mapping[str, int] = field(default_factory=dict)
+    environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    start_servers: StartServersFunction | None = None
+
+    def build_options(self, *, protected: bool) -> PlatformOptions:
+        """Return the platform startup options for a failure drill, with or without the safeguard under test."""
+        if protected:
+            return PlatformOptions(
+                replicas=self.replicas, environ=self.environ, disabled_safeguards=self.disabled_in_protected
+            )
+        return PlatformOptions(disabled_safeguards=self.disabled_in_control)
+
+    @contextmanager
+    def start(self, on_progress: ProgressCallback, *, protected: bool) -> Iterator[DrillEnvironment]:
+        """Run the drill's temporary platform and its additional servers for the duration of a `with` block."""
+        raise_open_file_limit()
+        # A full garbage collection of all imported objects takes up to 100 ms, which would count as platform latency.
+        gc.freeze()
+        options, servers = self.build_options(protected=protected), None
+        with ExitStack() as stack:
+            if self.start_servers is not None:
+                options, servers = stack.enter_context(self.start_servers(options, protected=protected))
+            platform = stack.enter_context(temporary_platform(options, on_progress))
+            yield DrillEnvironment(platform, SystemClock(), on_progress, servers)
+
+    async def run(self, env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+        """Run a failure drill's scenario, wait for its orders to finish, and audit the databases.
+
+        Returns the scenario's measurements with the number of audit violations added.
+        """
+        result = await self.scenario(env, seconds, protected=protected)
+        return replace(result, metrics={**result.metrics, VIOLATIONS_METRIC: await env.count_violations()})
+
+    def build_report(self, protected: DrillRunResult, control: DrillRunResult | None) -> DrillReport:
+        """Build a failure drill's pass or fail report by checking its measurements against its limits.
+
+        If there is a control run without the safeguard, the protected run must also do better than that.
+        """
+        objectives = [limit.check(protected) for limit in (MetricUpperLimit(VIOLATIONS_METRIC, 0), *self.objectives)]
+        if self.comparison is not None and control is not None:
+            objectives.append(self.comparison.check(protected, control))
+        return DrillReport(
+            self.name,
+            self.hypothesis,
+            passed=all(objective.met for objective in objectives),
+            objectives=objectives,
+            budgets=[limit.check(protected) for limit in self.budgets],
+            runs=[protected] if control is None else [protected, control],
+        )

@@ -1,0 +1,71 @@
+"""The metastable failure drill: after a short load spike, customers' retries can sustain the overload.
+
+Bronson et al., "Metastable Failures in Distributed Systems", HotOS 2021.
+"""
+
+import asyncio
+
+from lab.drill.definition import DrillDefinition
+from lab.drill.environment import DrillEnvironment
+from lab.drill.open_loop_load import (
+    RECOVERY_TIME_METRIC,
+    ClientRetryProfile,
+    count_outcomes,
+    count_served_by_second,
+    find_recovery_second,
+    unserved_percent,
+)
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+
+# The steady load and the spike on top of it, as multiples of the capacity. Rejections cost CPU too, so a steady load
+# above the goodput under overload can keep even the protected platform overloaded.
+STEADY_FACTOR, SPIKE_FACTOR = 0.5, 2.0
+SPIKE_SECONDS = 10.0
+# Customers give up after five seconds and place a new order, as if they had reloaded the page. Admission control helps
+# only clients that wait as long as its queue timeout and latency target together, which are 2.5 s each by default.
+CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=5, attempts_max=3, retry_delay_seconds=1.0)
+# The spike's own customers keep retrying for this long after it.
+RETRY_WINDOW_SECONDS = CLIENT_PROFILE.attempts_max * (
+    CLIENT_PROFILE.timeout_seconds + CLIENT_PROFILE.retry_delay_seconds
+)
+UNSERVED_METRIC = "customers not served in time after the spike, %"
+
+
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the metastable failure drill: apply a load spike of retrying clients, and measure the recovery.
+
+    A steady load continues until `seconds` after the spike's last retry.
+    """
+    capacity = await env.prepare()
+    generator = env.create_load_generator(profile=CLIENT_PROFILE)
+    env.on_progress(
+        f"sending {STEADY_FACTOR * capacity:.0f} customers/s, "
+        f"and {SPIKE_FACTOR * capacity:.0f} more for {SPIKE_SECONDS:g} s"
+    )
+    async with asyncio.TaskGroup() as group:
+        spike = group.create_task(generator.run(SPIKE_FACTOR * capacity, SPIKE_SECONDS))
+        steady = group.create_task(generator.run(STEADY_FACTOR * capacity, SPIKE_SECONDS))
+        await env.clock.sleep(SPIKE_SECONDS)
+        env.on_progress(f"the spike is over; the steady load continues for {RETRY_WINDOW_SECONDS + seconds:.0f} s")
+        recovery_samples = await generator.run(STEADY_FACTOR * capacity, RETRY_WINDOW_SECONDS + seconds)
+    generator.close()
+    samples = [*await spike, *await steady]
+    return DrillRunResult(
+        protected,
+        {
+            UNSERVED_METRIC: unserved_percent(recovery_samples),
+            RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
+        },
+        count_outcomes(recovery_samples),
+        count_served_by_second([*samples, *(sample.shift(SPIKE_SECONDS) for sample in recovery_samples)]),
+    )
+
+
+METASTABLE_DRILL = DrillDefinition(
+    "metastable",
+    "The platform recovers from a load spike by itself, although customers retry.",
+    run,
+    budgets=[MetricUpperLimit(RECOVERY_TIME_METRIC, 20)],
+    comparison=ControlGroupCriterion(UNSERVED_METRIC),
+    disabled_in_control={"order": "concurrency-limit"},
+)

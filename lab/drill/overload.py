@@ -1,0 +1,79 @@
+"""The load shedding drill, in which orders arrive at three times the platform's capacity."""
+
+import asyncio
+
+from lab.drill.definition import DrillDefinition
+from lab.drill.environment import DrillEnvironment
+from lab.drill.open_loop_load import (
+    RECOVERY_TIME_METRIC,
+    RequestOutcome,
+    count_outcomes,
+    count_served_by_second,
+    find_recovery_second,
+    p99_ms,
+)
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricLowerLimit, MetricUpperLimit
+
+# The load before, during and after the overload, as a multiple of the capacity.
+LIGHT_LOAD_FACTOR, OVERLOAD_FACTOR, RECOVERY_LOAD_FACTOR = 0.05, 3.0, 0.6
+LIGHT_LOAD_SECONDS, RECOVERY_PHASE_SECONDS = 5.0, 15.0
+GOODPUT_METRIC = "goodput, % of capacity"
+P99_METRIC = "p99 of accepted orders, ms"
+P99_RATIO_METRIC = "p99 of accepted orders / p99 at full load"
+MEMORY_METRIC = "memory growth of the order service, %"
+
+
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the overload drill, and return goodput, latency, memory growth and recovery time.
+
+    It applies a light load, three times the platform's capacity for `seconds`, and then a normal load.
+    """
+    capacity = await env.prepare()
+    generator = env.create_load_generator()
+    light_samples = await generator.run(LIGHT_LOAD_FACTOR * capacity, LIGHT_LOAD_SECONDS)
+    env.on_progress(f"sending {OVERLOAD_FACTOR * capacity:.0f} orders/s for {seconds:.0f} s")
+    async with env.monitor_memory("order") as memory, asyncio.TaskGroup() as group:
+        overload = group.create_task(generator.run(OVERLOAD_FACTOR * capacity, seconds))
+        await env.clock.sleep(seconds)
+        env.on_progress(f"the overload is over; sending {RECOVERY_LOAD_FACTOR * capacity:.0f} orders/s")
+        recovery_samples = await generator.run(RECOVERY_LOAD_FACTOR * capacity, RECOVERY_PHASE_SECONDS)
+        samples = await overload
+    generator.close()
+    goodput = (
+        sum(sample.is_served and sample.offset_seconds + sample.latency_seconds <= seconds for sample in samples)
+        / seconds
+    )
+    # Requests that timed out count too: leaving them out would understate the latency under overload.
+    accepted_ms = p99_ms(samples, RequestOutcome.FINISHED, RequestOutcome.PENDING, RequestOutcome.FAILED)
+    return DrillRunResult(
+        protected,
+        {
+            "capacity, orders/s": round(capacity, 1),
+            "goodput, orders/s": round(goodput, 1),
+            GOODPUT_METRIC: round(100 * goodput / capacity),
+            "p99 at light load, ms": p99_ms(light_samples, RequestOutcome.FINISHED),
+            "p99 at full load, ms": env.full_load_p99_ms,
+            P99_METRIC: accepted_ms,
+            P99_RATIO_METRIC: round(accepted_ms / env.full_load_p99_ms, 1),
+            "p99 of rejections, ms": p99_ms(samples, RequestOutcome.REJECTED),
+            MEMORY_METRIC: memory.growth_percent,
+            RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
+        },
+        count_outcomes(samples),
+        count_served_by_second([*samples, *(sample.shift(seconds) for sample in recovery_samples)]),
+    )
+
+
+OVERLOAD_DRILL = DrillDefinition(
+    "overload",
+    "At three times its capacity, the platform rejects the excess and completes the accepted orders in time.",
+    run,
+    budgets=[
+        MetricLowerLimit(GOODPUT_METRIC, 60),
+        MetricUpperLimit(P99_RATIO_METRIC, 3),
+        MetricUpperLimit(MEMORY_METRIC, 25),
+        MetricUpperLimit(RECOVERY_TIME_METRIC, 10),
+    ],
+    comparison=ControlGroupCriterion(P99_METRIC),
+    disabled_in_control={"order": "concurrency-limit"},
+)

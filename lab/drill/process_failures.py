@@ -1,0 +1,339 @@
+"""Drills that kill, freeze or partition a process while clients send orders to every order service replica."""
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from dataclasses import dataclass, replace
+from itertools import cycle, pairwise
+from statistics import median
+from urllib.parse import urlsplit
+
+from dockyard.runtime import Clock
+from dockyard_cli import (
+    HOST,
+    PlatformOptions,
+    ReplicaLeaseMetrics,
+    SentinelGroup,
+    fetch_health,
+    run_sentinel_group,
+    with_admin_scheme,
+)
+from lab.drill.definition import DrillDefinition
+from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
+from lab.drill.failover_load_client import FailoverLoadClient, OrderTiming
+from lab.drill.fault_proxy import FaultProxy
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from shop.service_names import MESSAGING_SERVICES
+
+# The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease
+# expires.
+LEASE_SECONDS = 4.0
+OUTAGE_SECONDS = 3 * LEASE_SECONDS
+# Far below a replica's capacity, so that delays come from the fault and not from the load.
+CLIENTS_PER_REPLICA = 4
+STEADY_STATE_SECONDS = 3.0
+DATABASE_PROCESS = "postgres"
+REPLICATION_LAG_SECONDS = 0.5
+TAKEOVER_METRIC = "the lost replica's last order finished after, s"
+GAP_METRIC = "longest time without a completed order, s"
+FAILED_METRIC = "failed orders"
+RETRIED_METRIC = "retried orders"
+KILLS_METRIC = "processes killed"
+SLOWDOWN_METRIC = "median latency during a restart / normal median"
+
+
+@asynccontextmanager
+async def background_load(env: DrillEnvironment, *coordinations: str) -> AsyncIterator[FailoverLoadClient]:
+    """Keep placing orders during the `async with` block, and for a few fault-free seconds before and after it.
+
+    The orders take turns among the coordination modes. The default mode is `orchestrated`.
+    """
+    await env.prepare()
+    orders = map(next, cycle([env.generate_orders(mode) for mode in coordinations or ("orchestrated",)]))
+    addresses = {name: (HOST, replica.http_port) for name, replica in env.platform.replicas("order").items()}
+    client, stop = FailoverLoadClient(addresses, orders, env.clock), asyncio.Event()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(client.run(CLIENTS_PER_REPLICA, stop))
+        await env.clock.sleep(STEADY_STATE_SECONDS)
+        try:
+            yield client
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+        finally:
+            stop.set()
+
+
+@dataclass(frozen=True, slots=True)
+class _RestartTimestamps:
+    """The monotonic timestamps of one process kill in a drill.
+
+    They mark the kill, the readiness of the replacement, and the end of the fault-free period that follows.
+    """
+
+    name: str
+    killed_at: float
+    ready_at: float
+    steady_until: float
+
+
+async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the kill drill: under load, kill each service replica in turn and wait for it to restart.
+
+    Every replica is killed at least once, but the simulated payment provider is not. The cycle repeats until `seconds`
+    have passed.
+    """
+    restarts: list[_RestartTimestamps] = []
+    async with background_load(env) as client:
+        deadline = env.clock.monotonic() + seconds
+        names = [name for service in MESSAGING_SERVICES for name in env.platform.replicas(service)]
+        for name in cycle(names):
+            if len(restarts) >= len(names) and env.clock.monotonic() >= deadline:
+                break
+            env.on_progress(f"killing {name}")
+            pid, killed_at = env.platform.kill(name), env.clock.monotonic()
+            client.fault_times.append(killed_at)
+            await asyncio.to_thread(env.platform.wait_ready, name, not_pid=pid)
+            ready_at = env.clock.monotonic()
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+            restarts.append(_RestartTimestamps(name, killed_at, ready_at, env.clock.monotonic()))
+    return build_result(
+        client,
+        protected,
+        {KILLS_METRIC: len(restarts), SLOWDOWN_METRIC: _compute_slowdown(client.results.finished, restarts)},
+    )
+
+
+def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_RestartTimestamps]) -> float | None:
+    """Return the ratio of median order latency during process restarts to that between them, or None without data.
+
+    Orders that were first sent to the killed replica are excluded.
+    """
+    normal_latencies = [
+        order.latency_seconds
+        for restart in restarts
+        for order in finished
+        if restart.ready_at < order.started_at < restart.steady_until
+    ]
+    restart_latencies = [
+        order.latency_seconds
+        for restart in restarts
+        for order in finished
+        if restart.killed_at < order.started_at < restart.ready_at and order.first_replica != restart.name
+    ]
+    return (
+        round(median(restart_latencies) / median(normal_latencies), 2)
+        if restart_latencies and normal_latencies
+        else None
+    )
+
+
+async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the freeze drill: under load, repeatedly suspend the busiest order service replica with SIGSTOP.
+
+    Each pause outlasts the replica's lease on its sagas, so that the other replicas take them over.
+    """
+
+    @asynccontextmanager
+    async def freeze(name: str) -> AsyncIterator[None]:
+        env.platform.kill(name, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            env.platform.kill(name, signal.SIGCONT)
+
+    async def pick_busiest() -> str:
+        return max(await _fetch_leases(env), key=lambda item: item[1].sagas)[0]
+
+    async with background_load(env) as client:
+        metrics = await _run_outages(env, client, seconds, pick_busiest, freeze)
+    return build_result(client, protected, metrics)
+
+
+async def run_partition(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the partition drill: under load, repeatedly cut one order service replica off from its database.
+
+    Clients and other services can still reach the replica.
+    """
+    name = [*env.platform.replicas("order")][-1]
+    url = urlsplit(env.platform.database_urls["order"])
+    assert url.hostname and url.port, "the order database URL must have a host and a port"
+    proxy = FaultProxy((url.hostname, url.port))
+    await proxy.open()
+    proxied_url = url._replace(netloc=f"{url.netloc.rpartition('@')[0]}@{HOST}:{proxy.port}")
+    await asyncio.to_thread(env.platform.restart, name, {"DOCKYARD_ORDER_DATABASE_URL": proxied_url.geturl()})
+
+    @asynccontextmanager
+    async def cut_off(_: str) -> AsyncIterator[None]:
+        await proxy.freeze()
+        try:
+            yield
+        finally:
+            await proxy.open()
+
+    async def pick_replica() -> str:
+        return name
+
+    async with background_load(env) as client:
+        metrics = await _run_outages(env, client, seconds, pick_replica, cut_off)
+    # Reconnect the replica directly to the database before the proxy closes, so that it can shut down cleanly.
+    await asyncio.to_thread(env.platform.restart, name, {})
+    await proxy.cut()
+    return build_result(client, protected, metrics)
+
+
+async def _run_outages(
+    env: DrillEnvironment,
+    client: FailoverLoadClient,
+    seconds: float,
+    pick_replica: Callable[[], Awaitable[str]],
+    inject_fault: Callable[[str], AbstractAsyncContextManager[None]],
+) -> dict[str, float | None]:
+    """Repeatedly make an order service replica unavailable, and measure how soon its in-flight orders finish.
+
+    Each outage lasts three times as long as the replica's lease on its sagas.
+    """
+    takeover_seconds: list[float] = []
+    outages = 0
+    deadline = env.clock.monotonic() + seconds
+    while outages == 0 or env.clock.monotonic() < deadline:
+        name = await pick_replica()
+        env.on_progress(f"making {name} unavailable for {OUTAGE_SECONDS:.0f} s")
+        started_at = env.clock.monotonic()
+        client.fault_times.append(started_at)
+        async with inject_fault(name):
+            await env.clock.sleep(OUTAGE_SECONDS)
+        outages += 1
+        await env.clock.sleep(STEADY_STATE_SECONDS)
+        takeover_seconds += [
+            order.finished_at - started_at
+            for order in client.results.finished
+            if _was_in_flight(order, name, started_at)
+        ]
+    return {
+        "replicas lost": outages,
+        "orders on the lost replica": len(takeover_seconds),
+        TAKEOVER_METRIC: round(max(takeover_seconds, default=0.0), 1),
+        "writes rejected by fencing": sum(lease.writes_fenced for _, lease in await _fetch_leases(env)),
+    }
+
+
+async def run_database_restart(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the database restart drill: under load, kill PostgreSQL after each restart until `seconds` have passed."""
+    kills = 0
+    async with background_load(env) as client:
+        deadline = env.clock.monotonic() + seconds
+        while kills == 0 or env.clock.monotonic() < deadline:
+            env.on_progress("killing PostgreSQL")
+            pid = env.platform.kill(DATABASE_PROCESS)
+            client.fault_times.append(env.clock.monotonic())
+            kills += 1
+            await asyncio.to_thread(env.platform.wait_ready, DATABASE_PROCESS, not_pid=pid)
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+    return build_result(client, protected, {"database restarts": kills})
+
+
+@contextmanager
+def start_sentinel_group(options: PlatformOptions, *, protected: bool) -> Iterator[tuple[PlatformOptions, object]]:
+    with run_sentinel_group() as redis:
+        yield replace(options, redis_url=redis.url), redis
+
+
+async def run_redis_failover(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the Redis failover drill: under choreographed orders, kill each new primary until `seconds` have passed.
+
+    Every failover loses the newest events, so the outboxes must publish them again.
+    """
+    redis = env.servers
+    assert isinstance(redis, SentinelGroup)
+    async with background_load(env, "choreographed") as client:
+        deadline = env.clock.monotonic() + seconds
+        while not client.fault_times or env.clock.monotonic() < deadline:
+            env.on_progress("killing the Redis primary")
+            client.fault_times.append(env.clock.monotonic())
+            await asyncio.to_thread(redis.fail_over, REPLICATION_LAG_SECONDS)
+            redis.start_replica()
+            await wait_for_an_order(client, env.clock)
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+    return build_result(client, protected, {"failovers": len(client.fault_times)})
+
+
+async def wait_for_an_order(client: FailoverLoadClient, clock: Clock) -> None:
+    """Wait until one more order has finished or failed. The client gives up on an order, which bounds the wait."""
+    results = client.results
+    count = len(results.finished) + len(results.failed)
+    while len(results.finished) + len(results.failed) == count:
+        await clock.sleep(SAMPLE_INTERVAL_SECONDS)
+
+
+def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
+    return order.first_replica == process and order.started_at < failed_at < order.finished_at
+
+
+async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, ReplicaLeaseMetrics]]:
+    """Fetch the name of each order service replica that holds a lease for running sagas, and the lease's state."""
+    urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
+    results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))
+    return [(name, health.lease) for name, health in zip(urls, results, strict=True) if health and health.lease]
+
+
+def build_result(client: FailoverLoadClient, protected: bool, metrics: dict[str, float | None]) -> DrillRunResult:
+    finished = sorted(client.results.finished, key=lambda order: order.finished_at)
+    started_at = finished[0].finished_at if finished else 0.0
+    by_second = [0] * (int(finished[-1].finished_at - started_at) + 1 if finished else 0)
+    for order in finished:
+        by_second[int(order.finished_at - started_at)] += 1
+    gap = max((after.finished_at - before.finished_at for before, after in pairwise(finished)), default=None)
+    return DrillRunResult(
+        protected,
+        {
+            **metrics,
+            FAILED_METRIC: len(client.results.failed),
+            GAP_METRIC: None if gap is None else round(gap, 1),
+            RETRIED_METRIC: sum(order.attempts > 1 for order in finished),
+        },
+        {"finished": len(finished), "failed": len(client.results.failed)},
+        by_second,
+        [round(max(fault_at - started_at, 0.0), 1) for fault_at in client.fault_times],
+    )
+
+
+KILL_DRILL = DrillDefinition(
+    "kill",
+    "When any process is killed, another replica serves its clients and finishes its work.",
+    run_kill,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(SLOWDOWN_METRIC, 2)],
+    comparison=ControlGroupCriterion(GAP_METRIC),
+    replicas=dict.fromkeys(MESSAGING_SERVICES, 2),
+)
+FREEZE_DRILL = DrillDefinition(
+    "freeze",
+    "Other replicas take over the orders of a frozen process, which can write nothing when it resumes.",
+    run_freeze,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(TAKEOVER_METRIC, 9)],
+    comparison=ControlGroupCriterion(GAP_METRIC),
+    replicas={"order": 3},
+)
+PARTITION_DRILL = replace(
+    FREEZE_DRILL,
+    name="partition",
+    hypothesis="Other replicas take over the orders of a process that is cut off from its database.",
+    scenario=run_partition,
+)
+DATABASE_RESTART_DRILL = DrillDefinition(
+    "database-restart",
+    "When the database server is killed and restarts, orders continue where they stopped.",
+    run_database_restart,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
+    replicas={"order": 2},
+)
+REDIS_FAILOVER_DRILL = DrillDefinition(
+    "redis-failover",
+    "When Sentinel replaces the Redis primary and the newest events are lost, every choreographed order still ends.",
+    run_redis_failover,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
+    start_servers=start_sentinel_group,
+)

@@ -1,0 +1,58 @@
+"""The rolling restart drill, which replaces every service's process while orders are being placed."""
+
+import asyncio
+
+from lab.drill.definition import DrillDefinition
+from lab.drill.environment import DrillEnvironment
+from lab.drill.open_loop_load import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from shop.service_names import SERVICE_NAMES
+
+LOAD_FACTOR = 0.3
+FAILED_METRIC = "failed requests"
+
+
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """Run the rolling restart drill: restart every service under load, and count the failed requests.
+
+    The protected run starts each new process before it stops the old one. The control group stops the old one first.
+    """
+    capacity = await env.prepare()
+    generator = env.create_load_generator()
+    restart = env.platform.rolling_restart if protected else env.platform.restart
+    env.on_progress(f"restarting every service; sending {LOAD_FACTOR * capacity:.0f} orders/s")
+    started_at, restarted = env.clock.monotonic(), asyncio.Event()
+    samples: list[RequestSample] = []
+
+    async def send_orders() -> None:
+        while not restarted.is_set() or env.clock.monotonic() - started_at < seconds:
+            elapsed = env.clock.monotonic() - started_at
+            samples.extend(sample.shift(elapsed) for sample in await generator.run(LOAD_FACTOR * capacity, 1.0))
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(send_orders())
+        for name in SERVICE_NAMES:
+            await asyncio.to_thread(restart, name)
+        restarted.set()
+    generator.close()
+    return DrillRunResult(
+        protected,
+        {
+            FAILED_METRIC: sum(
+                sample.outcome in {RequestOutcome.FAILED, RequestOutcome.REJECTED} for sample in samples
+            ),
+            "requests": len(samples),
+            "p99, ms": p99_ms(samples, *RequestOutcome),
+        },
+        count_outcomes(samples),
+        count_served_by_second(samples),
+    )
+
+
+ROLLING_RESTART_DRILL = DrillDefinition(
+    "rolling-restart",
+    "Every process can be replaced under load without a failed request.",
+    run,
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    comparison=ControlGroupCriterion(FAILED_METRIC),
+)

@@ -1,0 +1,148 @@
+"""The benchmark of `dockyard bench --sweep`, which measures several concurrency levels in interleaved rounds.
+
+Interleaving spreads background load on the machine over all levels.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, fields, replace
+from statistics import median
+from typing import Any, TypeVar, cast
+
+from dockyard.runtime import Clock
+from lab.load.benchmark import POSTGRES, BenchmarkMetrics, BenchmarkRunner, BenchmarkTarget
+from lab.load.database_usage import CommitAndStatementCounts
+from lab.load.machine_info import describe_machine
+from lab.load.order_generator import OrderSize
+from lab.load.sql_baseline import BaselineResult
+
+T = TypeVar("T")
+
+# The number of concurrent clients and the order size at each level.
+LOAD_LEVELS = ((1, OrderSize.ONE), (16, OrderSize.ONE), (64, OrderSize.ONE), (64, OrderSize.TPCC))
+# Per level, before the first round.
+WARM_UP_SECONDS = 1.5
+BASELINE_SECONDS = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class ConcurrencySweepPlan:
+    """The parameters of a benchmark at several client counts: coordination mode, rounds, duration and seed."""
+
+    coordination: str
+    rounds: int
+    seconds: float
+    seed: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SweepLevelResult(BenchmarkMetrics):
+    """The benchmark result of one concurrency level, in which each metric is the median of all rounds.
+
+    Attributes:
+        failed: The total number of failed orders in all rounds, not a median.
+        baseline: The plain SQL baseline at the same concurrency, or None for an external PostgreSQL server.
+    """
+
+    concurrency: int
+    lines: str
+    orders_per_s_by_round: tuple[float, ...]
+    baseline: BaselineResult | None
+
+
+@dataclass(frozen=True, slots=True)
+class ConcurrencySweepResult:
+    """The result of a benchmark at several client counts: metrics for each, audit violations and machine details.
+
+    `databases_idle_per_s` is the database usage without load. The per-order usage includes it.
+    """
+
+    coordination: str
+    rounds: int
+    levels: Sequence[SweepLevelResult]
+    databases_idle_per_s: CommitAndStatementCounts
+    commits_before_response: float | None
+    violations: int
+    violations_by_coordination: Mapping[str, int]
+    machine: Mapping[str, str | int | float]
+
+    @property
+    def failed(self) -> int:
+        return sum(level.failed for level in self.levels)
+
+
+async def run_sweep(
+    plan: ConcurrencySweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
+) -> ConcurrencySweepResult:
+    """Benchmark order placement with 1, 16 and 64 concurrent clients, and return the median results of each.
+
+    Creates the test products and warms up first. Each round then measures every load level, including one with large
+    (TPC-C) orders, and a plain SQL baseline unless PostgreSQL is external. At the end, the databases are audited for
+    guarantee violations.
+
+    Raises:
+        InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.
+    """
+    benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
+    idle = await benchmark.prepare()
+    on_progress("warming up")
+    for concurrency, lines in LOAD_LEVELS:
+        await benchmark.run_load(concurrency, lines, WARM_UP_SECONDS)
+    commits = await benchmark.measure_commits_before_response()
+    metrics_by_level: list[list[BenchmarkMetrics]] = [[] for _ in LOAD_LEVELS]
+    baselines: list[list[BaselineResult]] = [[] for _ in LOAD_LEVELS]
+    for step in range(plan.rounds * len(LOAD_LEVELS)):
+        index = step % len(LOAD_LEVELS)
+        concurrency, lines = LOAD_LEVELS[index]
+        metrics = await benchmark.measure(concurrency, lines, plan.seconds)
+        metrics_by_level[index].append(metrics)
+        if POSTGRES in target.pids:
+            baselines[index].append(await benchmark.run_baseline(concurrency, BASELINE_SECONDS))
+        counter = f"[{step + 1}/{plan.rounds * len(LOAD_LEVELS)}]"
+        on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders/s")
+    report = await benchmark.audit()
+    return ConcurrencySweepResult(
+        plan.coordination,
+        plan.rounds,
+        [summarise_level(*level, metrics_by_level[index], baselines[index]) for index, level in enumerate(LOAD_LEVELS)],
+        idle,
+        commits,
+        len(report.violations),
+        report.count_by_coordination(),
+        describe_machine(),
+    )
+
+
+def format_level(concurrency: int, lines: str) -> str:
+    """Format a benchmark's client count and order size as a label, such as "64 clients, tpcc lines"."""
+    return f"{concurrency} client{'s' if concurrency > 1 else ''}{'' if lines == OrderSize.ONE else f', {lines} lines'}"
+
+
+def summarise_level(
+    concurrency: int, lines: str, rounds: Sequence[BenchmarkMetrics], baselines: Sequence[BaselineResult]
+) -> SweepLevelResult:
+    """Combine the benchmark rounds of one concurrency level into medians and a total of failed orders."""
+    medians = recursive_median(rounds).to_dict() | {"failed": sum(item.failed for item in rounds)}
+    return SweepLevelResult(
+        **medians,
+        concurrency=concurrency,
+        lines=lines,
+        orders_per_s_by_round=tuple(item.orders_per_s for item in rounds),
+        baseline=recursive_median(baselines) if baselines else None,
+    )
+
+
+def recursive_median(values: Sequence[T]) -> T:
+    """Return the median of numbers, or the median of each key or field of mappings and dataclasses.
+
+    A key that is missing from a mapping counts as 0.
+    """
+    first: Any = values[0]
+    if isinstance(first, int | float):
+        return cast(T, round(median(cast(Sequence[float], values)), 3))
+    if isinstance(first, Mapping):
+        keys = dict.fromkeys(key for item in cast(Sequence[Mapping[str, Any]], values) for key in item)
+        return cast(T, {key: recursive_median([item.get(key, 0) for item in cast(Any, values)]) for key in keys})
+    names = [item.name for item in fields(first)]
+    return cast(
+        T, replace(first, **{name: recursive_median([getattr(item, name) for item in values]) for name in names})
+    )

@@ -1,0 +1,196 @@
+"""A generator of random orders for 1,000 products, modelled on New-Order in TPC-C v5.11 (§2.1.6, §2.4.1)."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from random import Random
+from typing import Any
+
+from shop.coordination_modes import CoordinationMode
+
+PRODUCT_COUNT = 1000
+CURRENCY = "EUR"
+CUSTOMER_COUNT = 3000
+LINES_MIN, LINES_MAX = 5, 15
+QUANTITY_MAX = 10
+# The constant A of TPC-C's NURand function for ranges of these sizes. Its constant C is drawn once per run.
+ITEM_A = 255
+CUSTOMER_A = 1023
+
+# A naive order stays pending forever after a crash, so the client waits only as long as the order's calls can take.
+# Orders in all other modes eventually finish.
+NAIVE_ORDER_TIMEOUT_SECONDS = 15.0
+ORDER_TIMEOUT_SECONDS = 1200.0
+
+SERVED_ZONES = ("DE", "FR", "NL", "AT", "DK", "PL")
+UNSERVED_ZONE = "AQ"
+UNKNOWN_SKU = "SKU-UNKNOWN"
+SOLD_OUT_SKU = "SKU-SOLD-OUT"
+
+
+class OrderSize(StrEnum):
+    """Enum of the sizes of a generated test order: one line, or 5 to 15 lines as in the TPC-C benchmark."""
+
+    ONE = "one"
+    TPCC = "tpcc"
+
+
+class OrderFailureScenario(StrEnum):
+    """Enum of the failures that a generated test order can trigger, such as a declined card or a sold-out item.
+
+    The failure determines the order's expected outcome.
+    """
+
+    NONE = "none"
+    UNKNOWN_ITEM = "unknown-item"
+    SOLD_OUT = "sold-out"
+    DECLINED_CARD = "declined-card"
+    UNSERVED_ZONE = "unserved-zone"
+    LOST_RESPONSE = "lost-response"
+    FLAKY_PROVIDER = "flaky-provider"
+
+
+CARD_TOKENS: Mapping[OrderFailureScenario, str] = {
+    OrderFailureScenario.DECLINED_CARD: "tok_declined",
+    OrderFailureScenario.LOST_RESPONSE: "tok_lost_response",
+    OrderFailureScenario.FLAKY_PROVIDER: "tok_flaky",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class GeneratedOrder:
+    """An order request for a load test: its idempotency key, simulated failure, JSON body and customer's token."""
+
+    key: str
+    scenario: OrderFailureScenario
+    body: dict[str, Any]
+    token: str = field(repr=False)
+
+    @property
+    def timeout_seconds(self) -> float:
+        """The time that a load client waits for the order to finish, which is shorter in uncoordinated (naive) mode."""
+        return (
+            NAIVE_ORDER_TIMEOUT_SECONDS
+            if self.body["coordination"] == CoordinationMode.NAIVE
+            else ORDER_TIMEOUT_SECONDS
+        )
+
+
+def format_sku(number: int) -> str:
+    return f"SKU-{number:04d}"
+
+
+def build_catalogue(random: Random, stock: int) -> list[dict[str, Any]]:
+    """Build 1,000 products priced from 1.00 to 100.00 (TPC-C §4.3.3.1), plus one that is sold out."""
+    products = [
+        _build_product(format_sku(number), random.randint(100, 10_000), stock) for number in range(1, PRODUCT_COUNT + 1)
+    ]
+    return [*products, _build_product(SOLD_OUT_SKU, 999, 0)]
+
+
+def _build_product(sku: str, price_minor: int, on_hand: int) -> dict[str, Any]:
+    return {
+        "sku": sku,
+        "name": f"Product {sku}",
+        "price": {"minor_units": price_minor, "currency": CURRENCY},
+        "on_hand": on_hand,
+    }
+
+
+def build_unknown_product_order(key: str, coordination: str, token: str) -> GeneratedOrder:
+    """Build an order for a product that does not exist, which every coordination mode rejects immediately."""
+    body = {
+        "lines": [{"sku": UNKNOWN_SKU, "quantity": 1}],
+        "card_token": "tok_ok",
+        "ship_to": build_address(1, SERVED_ZONES[0]),
+        "coordination": coordination,
+    }
+    return GeneratedOrder(key, OrderFailureScenario.UNKNOWN_ITEM, body, token)
+
+
+def build_address(number: int, zone: str) -> dict[str, str]:
+    return {
+        "name": "A. Customer",
+        "street": f"Harbour Street {number}",
+        "city": "Dockside",
+        "postcode": f"{number:05d}",
+        "zone": zone,
+    }
+
+
+def nurand(random: Random, a: int, c: int, low: int, high: int) -> int:
+    """Draw a skewed random integer from `low` to `high` inclusive, using TPC-C's NURand function (§2.1.6)."""
+    return ((random.randint(0, a) | random.randint(low, high)) + c) % (high - low + 1) + low
+
+
+class OrderGenerator:
+    """An endless, reproducible generator of random orders for load tests.
+
+    `shares` gives the probability of each simulated failure, such as a declined card. `tokens` holds one access token
+    per customer.
+    """
+
+    def __init__(
+        self,
+        seed: int,
+        shares: Mapping[OrderFailureScenario, float],
+        lines: OrderSize,
+        key_prefix: str,
+        coordination: str = "orchestrated",
+        *,
+        tokens: Sequence[str],
+    ) -> None:
+        self._random = Random(seed)
+        self._item_c = self._random.randint(0, ITEM_A)
+        self._customer_c = self._random.randint(0, CUSTOMER_A)
+        self._shares = dict(shares)
+        self._lines = lines
+        self._key_prefix = key_prefix
+        self._coordination = coordination
+        self._tokens = tokens
+        self._count = 0
+
+    def __iter__(self) -> Iterator[GeneratedOrder]:
+        while True:
+            yield self.next()
+
+    def next(self) -> GeneratedOrder:
+        self._count += 1
+        scenario = self._pick_scenario()
+        customer = nurand(self._random, CUSTOMER_A, self._customer_c, 1, len(self._tokens))
+        body = {
+            "lines": self._generate_lines(scenario),
+            "card_token": CARD_TOKENS.get(scenario, "tok_ok"),
+            "ship_to": self._generate_address(
+                UNSERVED_ZONE if scenario is OrderFailureScenario.UNSERVED_ZONE else None
+            ),
+            "coordination": self._coordination,
+        }
+        return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body, self._tokens[customer - 1])
+
+    def _pick_scenario(self) -> OrderFailureScenario:
+        roll = self._random.random()
+        for scenario, share in self._shares.items():
+            roll -= share
+            if roll < 0:
+                return scenario
+        return OrderFailureScenario.NONE
+
+    def _generate_lines(self, scenario: OrderFailureScenario) -> list[dict[str, Any]]:
+        count = 1 if self._lines is OrderSize.ONE else self._random.randint(LINES_MIN, LINES_MAX)
+        items: dict[str, int] = {}
+        while len(items) < count:
+            item = format_sku(nurand(self._random, ITEM_A, self._item_c, 1, PRODUCT_COUNT))
+            items[item] = self._random.randint(1, QUANTITY_MAX)
+        # As in TPC-C §2.4.1.4, the invalid item is the last line of the order.
+        invalid_sku = {OrderFailureScenario.UNKNOWN_ITEM: UNKNOWN_SKU, OrderFailureScenario.SOLD_OUT: SOLD_OUT_SKU}.get(
+            scenario
+        )
+        if invalid_sku:
+            items.popitem()
+            items[invalid_sku] = 1
+        return [{"sku": item, "quantity": quantity} for item, quantity in items.items()]
+
+    def _generate_address(self, zone: str | None) -> dict[str, str]:
+        number = self._random.randint(1, 200)
+        return build_address(number, zone or self._random.choice(SERVED_ZONES))

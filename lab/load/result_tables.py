@@ -1,0 +1,103 @@
+"""The terminal output of `dockyard bench`: tables for a single run and for a sweep over several client counts."""
+
+from collections.abc import Mapping, Sequence
+
+from rich.console import Group, RenderableType
+
+from dockyard_cli import ResponsiveTable
+from lab.load.benchmark import BenchmarkMetrics
+from lab.load.concurrency_sweep import ConcurrencySweepResult, SweepLevelResult, format_level
+from lab.load.database_usage import CommitAndStatementCounts
+from lab.load.machine_info import format_machine
+from lab.load.single_benchmark import BenchmarkResult
+
+
+def render_result(result: BenchmarkResult | ConcurrencySweepResult) -> RenderableType:
+    """Render a benchmark result as a table, with one column per client count if several were measured."""
+    return Group(*_render_sweep(result)) if isinstance(result, ConcurrencySweepResult) else _render_single_run(result)
+
+
+def _render_single_run(result: BenchmarkResult) -> ResponsiveTable:
+    table = ResponsiveTable("", "", title=f"{result.coordination}, {result.concurrency} clients, {result.seconds} s")
+    table.add_row("orders per second", f"{result.orders_per_s} ({result.orders} finished)")
+    table.add_row("latency", f"p50 {result.p50_ms} ms, p99 {result.p99_ms} ms")
+    if len(result.cpu_ms_by_process) > 1:
+        table.add_row("CPU per order", f"{result.cpu_ms_per_order} ms")
+    table.add_row("", "  ".join(f"{name} {ms}" for name, ms in result.cpu_ms_by_process.items()))
+    if result.databases_per_order:
+        table.add_row("database usage per order", _format_usage(sum_database_usage(result)))
+        for name, usage in result.databases_per_order.items():
+            table.add_row("", f"{name}: {_format_usage(usage)}")
+    _add_idle_rows(table, result)
+    if result.baseline:
+        baseline = result.baseline
+        table.add_row("plain SQL baseline", f"{baseline.orders_per_s} orders/s, p50 {baseline.p50_ms} ms")
+        ratio = round(result.cpu_ms_per_order / baseline.cpu_ms_per_order, 1)
+        table.add_row("", f"{baseline.cpu_ms_per_order} ms of CPU per order; the platform uses {ratio} times as much")
+    table.add_row("outcomes", ", ".join(f"{count} {outcome}" for outcome, count in result.outcomes.items()))
+    _add_verdict_rows(table, result)
+    return table
+
+
+def _render_sweep(sweep: ConcurrencySweepResult) -> tuple[ResponsiveTable, ResponsiveTable]:
+    names = [format_level(level.concurrency, level.lines) for level in sweep.levels]
+    table = ResponsiveTable("", *names, title=f"{sweep.coordination}, medians of {sweep.rounds} rounds", right=names)
+    for name, cells in _build_rows(sweep.levels).items():
+        table.add_row(name, *cells)
+    summary = ResponsiveTable("", "")
+    _add_idle_rows(summary, sweep)
+    _add_verdict_rows(summary, sweep)
+    return table, summary
+
+
+def _build_rows(levels: Sequence[SweepLevelResult]) -> Mapping[str, Sequence[str]]:
+    rows = {
+        "orders per second": [f"{level.orders_per_s:.1f}" for level in levels],
+        "  slowest to fastest round": [
+            f"{min(level.orders_per_s_by_round):.0f}–{max(level.orders_per_s_by_round):.0f}" for level in levels
+        ],
+        "latency p50, ms": [f"{level.p50_ms:.0f}" for level in levels],
+        "latency p99, ms": [f"{level.p99_ms:.0f}" for level in levels],
+        "CPU per order, ms": [f"{level.cpu_ms_per_order:.1f}" for level in levels],
+    }
+    for name in levels[0].cpu_ms_by_process:
+        rows[f"  {name}"] = [f"{level.cpu_ms_by_process[name]:.1f}" for level in levels]
+    if levels[0].databases_per_order:
+        usages = [sum_database_usage(level) for level in levels]
+        rows["commits per order"] = [f"{usage.commits:.1f}" for usage in usages]
+        rows["statements per order"] = [f"{usage.statements:.1f}" for usage in usages]
+    if baselines := [level.baseline for level in levels if level.baseline]:
+        rows["plain SQL baseline, orders/s"] = [f"{baseline.orders_per_s:.0f}" for baseline in baselines]
+        rows["  latency p50, ms"] = [f"{baseline.p50_ms:.1f}" for baseline in baselines]
+        rows["  CPU per order, ms"] = [f"{baseline.cpu_ms_per_order:.2f}" for baseline in baselines]
+        rows["  platform CPU / baseline CPU"] = [
+            f"{level.cpu_ms_per_order / baseline.cpu_ms_per_order:.0f}"
+            for level, baseline in zip(levels, baselines, strict=True)
+        ]
+    return rows
+
+
+def sum_database_usage(metrics: BenchmarkMetrics) -> CommitAndStatementCounts:
+    """Return the commits and statements per order, summed over all services."""
+    return sum(metrics.databases_per_order.values(), CommitAndStatementCounts())
+
+
+def _format_usage(usage: CommitAndStatementCounts) -> str:
+    return f"{usage.commits} commits, {usage.statements} statements"
+
+
+def _add_idle_rows(table: ResponsiveTable, result: BenchmarkResult | ConcurrencySweepResult) -> None:
+    if result.databases_idle_per_s != CommitAndStatementCounts():
+        table.add_row("idle usage per second", _format_usage(result.databases_idle_per_s))
+    if result.commits_before_response is not None:
+        table.add_row("commits before each response", f"{result.commits_before_response:g} (one client, no batching)")
+
+
+def _add_verdict_rows(table: ResponsiveTable, result: BenchmarkResult | ConcurrencySweepResult) -> None:
+    by_mode = ", ".join(
+        f"{count} {mode or 'not tied to an order'}" for mode, count in result.violations_by_coordination.items()
+    )
+    table.add_row("violations", f"{result.violations} ({by_mode})" if by_mode else "0")
+    if result.failed:
+        table.add_row("failed orders", f"{result.failed}")
+    table.add_row("machine", format_machine(result.machine))

@@ -1,0 +1,121 @@
+"""The playground's routes. They place orders through the public API, as a customer with a development token."""
+
+import asyncio
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+from fastapi import APIRouter, Form, Query, Response
+from pydantic import BaseModel, Field
+
+from dockyard import DockyardError, InvalidRequestError, UnavailableError
+from dockyard_cli import ApiResponseError, ConsoleRequest, Playground, idempotency_header, request_json
+from lab.load.order_generator import build_address
+from lab.playground.load import AdjustableLoad
+from shop.coordination_modes import CoordinationMode
+from shop.sample_data import PRODUCTS
+
+PATH, CUSTOMER, LOAD_JOB = "/playground", "ada", "load"
+CARDS = {
+    "tok_ok": "Succeeds",
+    "tok_declined": "Is declined",
+    "tok_insufficient": "Has insufficient funds",
+    "tok_flaky": "Fails twice, then succeeds",
+    "tok_slow": "Responds slowly",
+    "tok_lost_response": "Is charged, but the response is lost",
+    "tok_rate_limited": "Is rate-limited twice",
+}
+ZONES = {"DE": "Germany", "US": "United States", "AQ": "Antarctica (no carrier)"}
+MODES = {
+    CoordinationMode.ORCHESTRATED: "Orchestrated saga",
+    CoordinationMode.CHOREOGRAPHED: "Choreographed saga",
+    CoordinationMode.TCC: "Try-confirm-cancel",
+    CoordinationMode.TWO_PHASE: "Two-phase commit",
+    CoordinationMode.NAIVE: "Naive (no compensation)",
+}
+RATES = (0, 10, 50, 200, 1000)
+
+router = APIRouter()
+playground = Playground(router, Path(__file__).with_name("templates"))
+load = AdjustableLoad()
+
+
+class OrderForm(BaseModel):
+    sku: str
+    card: str
+    zone: str
+    mode: CoordinationMode | Literal["all"]
+
+
+class Shown(BaseModel):
+    """The orders that the page shows, each as `mode:id`. The id is empty if the order service refused `naive`."""
+
+    order: list[str] = Field(default=[], max_length=len(MODES))
+
+
+@router.get("")
+async def show_playground(page: ConsoleRequest, shown: Annotated[Shown, Query()]) -> Response:
+    async def load_order(mode: str, _: str, order_id: str) -> dict[str, Any]:
+        order = {"mode": mode, "id": order_id, "found": None, "error": ""}
+        try:
+            return order | {"found": order_id and await page.admin.get_transaction(order_id, "order")}
+        except DockyardError as error:
+            return order | {"error": error.message}
+
+    orders = await asyncio.gather(*(load_order(*item.partition(":")) for item in shown.order))
+    choices = {"products": PRODUCTS, "cards": CARDS, "zones": ZONES, "modes": MODES, "rates": RATES}
+    traffic = {
+        "rate": load.rate if page.console.jobs.is_running(LOAD_JOB) else 0,
+        "seconds": [*load.seconds],
+        "peak": max((second.total() for second in load.seconds), default=0),
+    }
+    return page.render("playground.html", orders=orders, **choices, **traffic, **await page.load_overview())
+
+
+@router.post("/orders")
+async def place_orders(page: ConsoleRequest, form: Annotated[OrderForm, Form()]) -> Response:
+    modes = MODES if form.mode == "all" else [form.mode]
+    orders = [f"{mode}:{await asyncio.to_thread(_place_order, page, form, mode)}" for mode in modes]
+    return page.console.redirect(page.console.url(PATH, order=orders))
+
+
+def _place_order(page: ConsoleRequest, form: OrderForm, mode: str) -> str:
+    """Place an order without waiting for its outcome, and return its id, or an empty one if `naive` is not allowed."""
+    platform = page.console.development
+    assert platform is not None, "the playground exists only in development"
+    body = {
+        "lines": [{"sku": form.sku, "quantity": 1}],
+        "card_token": form.card,
+        "ship_to": build_address(1, form.zone),
+        "coordination": mode,
+    }
+    headers = {**platform.auth_headers(CUSTOMER), **idempotency_header()}
+    try:
+        return str(request_json(platform.urls["order"], "POST", "/v1/orders", json=body, headers=headers)["order_id"])
+    except ApiResponseError as error:
+        if error.code != "naive-not-allowed":
+            raise
+        return ""
+    except UnavailableError:
+        raise UnavailableError("order is not responding, so it may not have received the new order") from None
+
+
+@router.post("/allow-naive")
+async def allow_naive(page: ConsoleRequest) -> Response:
+    if page.console.local is None:
+        raise InvalidRequestError("in a deployment, set DOCKYARD_ORDER_ALLOW_NAIVE=true on the order service")
+    await page.console.run_command("up", "--detach", "--set", "order.allow_naive=true")
+    return page.console.redirect(page.console.url(PATH))
+
+
+@router.post("/load")
+async def change_load(
+    page: ConsoleRequest, rate: Annotated[int, Form(ge=0, le=max(RATES))], back: Annotated[str, Form()] = ""
+) -> Response:
+    console, platform = page.console, page.console.development
+    assert platform is not None, "the playground exists only in development"
+    if rate:
+        load.set_rate(rate)
+        console.jobs.start(LOAD_JOB, lambda: load.run(platform, console.clock))
+    else:
+        await console.jobs.stop(LOAD_JOB)
+    return console.redirect(back)

@@ -1,0 +1,132 @@
+"""The temporary platforms on which the tour's experiments run, and the results that several stops share."""
+
+import signal
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
+from typing import Any, TypeVar, overload
+
+import uvloop
+
+from dockyard.auth import OPERATOR
+from dockyard.runtime import SystemClock
+from dockyard_cli import LocalPlatform, PlatformOptions, open_client, temporary_platform
+from lab.drill.environment import DrillEnvironment, ProgressCallback
+from lab.drill.registry import DRILLS
+from lab.tour.client import ShopClient
+from shop import sample_data
+from shop.scopes import STAFF
+
+T = TypeVar("T")
+
+EXPERIMENT_TIMEOUT_SECONDS = 120.0
+# The shortest form of a drill, which still injects each of its faults.
+DRILL_SECONDS = 5.0
+ARE_SAGAS_ENDED = "SELECT NOT EXISTS (SELECT FROM sagas WHERE status <> 'ended')"
+
+
+def _build_options(*, is_control: bool) -> PlatformOptions:
+    """Return the options of the shared platform, or of the control platform, which lacks four patterns."""
+    if is_control:
+        options = PlatformOptions(disabled_safeguards={"order": "concurrency-limit", "payment": "breaker"})
+        return options.with_settings("cart", merge="last-write-wins")
+    options = PlatformOptions(replicas={"order": 3})
+    return options.with_settings("order", allow_naive=True, choreography_deadline_seconds=1)
+
+
+@dataclass(frozen=True, slots=True)
+class Lab:
+    """An experiment's access to platforms and drills. A platform starts on first use, and stops with `stop_platforms`.
+
+    A demonstration and its control get copies that differ only in `is_control`.
+    """
+
+    on_progress: ProgressCallback
+    is_control: bool = False
+    _running: ExitStack = field(default_factory=ExitStack)
+    _platforms: dict[bool, DrillEnvironment] = field(default_factory=dict)
+    _results: dict[Hashable, Any] = field(default_factory=dict)
+
+    @asynccontextmanager
+    async def shop(self, *, control_platform: bool = False) -> AsyncIterator[ShopClient]:
+        """Open a client for the shared platform or for the control platform. Both have the sample data."""
+        if control_platform not in self._platforms:
+            self.on_progress("starting the control platform" if control_platform else "starting the platform")
+            options = _build_options(is_control=control_platform)
+            platform = self._running.enter_context(temporary_platform(options, self.on_progress))
+            await sample_data.seed(platform, SystemClock(), EXPERIMENT_TIMEOUT_SECONDS)
+            self._platforms[control_platform] = DrillEnvironment(platform, SystemClock(), self.on_progress)
+        env = self._platforms[control_platform]
+        urls = {name: process.url for name, process in env.platform.processes.items()}
+        urls["order-admin"] = env.platform.admin_urls["order"]
+        headers = env.platform.auth_headers("ada", STAFF, OPERATOR)
+        async with open_client(urls, env.clock, EXPERIMENT_TIMEOUT_SECONDS, headers=headers) as api:
+            shop = ShopClient(env, api, env.clock.now())
+            yield shop
+            # The next experiment must not observe this one's orders.
+            await shop.wait("all sagas to end", lambda: shop.query("order", ARE_SAGAS_ENDED))
+
+    def drill(self, name: str) -> Mapping[str, Any]:
+        """Return the metrics of a drill, or of its control group. Each runs at most once per tour."""
+        return self.once(_run_drill, name)
+
+    @overload
+    def run(self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Hashable) -> T: ...
+    @overload
+    def run(self, function: Callable[..., Coroutine[Any, Any, T] | T], *arguments: Hashable) -> T: ...
+    def run(self, function: Callable[..., Any], *arguments: Hashable) -> Any:
+        """Return `function(self, *arguments)`. An async function gets its own event loop, as each drill does."""
+        result = function(self, *arguments)
+        return uvloop.run(result) if isinstance(result, Coroutine) else result
+
+    @overload
+    def once(self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Hashable) -> T: ...
+    @overload
+    def once(self, function: Callable[..., T], *arguments: Hashable) -> T: ...
+    def once(self, function: Callable[..., Any], *arguments: Hashable) -> Any:
+        """Run a function like `run`, or repeat the result or the error of an earlier call."""
+        key = (function, arguments, self.is_control)
+        if key not in self._results:
+            try:
+                self._results[key] = self.run(function, *arguments)
+            except Exception as error:
+                self._results[key] = error
+                raise
+        result = self._results[key]
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    def stop_platforms(self) -> None:
+        self._platforms.clear()
+        self._running.close()
+
+    @contextmanager
+    def stop_platforms_on_error(self) -> Iterator[None]:
+        """Stop the platforms and keep their logs if the block fails, so that no fault affects the next stop."""
+        try:
+            yield
+        except BaseException:
+            self._platforms.clear()
+            with self._running:
+                raise
+
+
+def _run_drill(lab: Lab, name: str) -> Mapping[str, float | None]:
+    drill, protected = DRILLS[name], not lab.is_control
+    lab.stop_platforms()
+    lab.on_progress(f"starting the drill {name}" if protected else f"starting the control group of the drill {name}")
+    with drill.start(lab.on_progress, protected=protected) as env:
+        # The control group is not audited: its lost orders may never finish, and the audit would wait for them.
+        run = drill.run if protected else drill.scenario
+        return uvloop.run(run(env, DRILL_SECONDS, protected=protected)).metrics
+
+
+@contextmanager
+def frozen(platform: LocalPlatform, process: str) -> Iterator[None]:
+    """Suspend a process for the duration of a `with` block."""
+    platform.kill(process, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        platform.kill(process, signal.SIGCONT)

@@ -1,0 +1,270 @@
+"""The stops of `dockyard tour`, in their order. `make transcripts` generates docs/tour.md from them."""
+
+from collections.abc import Mapping
+
+from dockyard_cli import check_patroni_installed
+from lab.drill.cassandra_cluster import check_installed as check_cassandra_installed
+from lab.tour import clusters, failures, transactions
+from lab.tour.stop import Stop
+
+# The stops that share a platform come first, because a drill stops that platform.
+_STOPS = (
+    Stop(
+        "saga",
+        "Saga",
+        """A checkout changes four databases, and no transaction spans them.
+        A saga runs it as a sequence of local transactions, and records its progress in a log.
+        If a step is rejected, it compensates the earlier steps in reverse order, such as with a refund.
+        After a crash it continues from the log, so a step can be sent twice and must be idempotent.
+        A saga is not isolated: other clients can see a charge that is refunded a moment later.""",
+        demonstration="Shipping rejects an order after its stock was deducted and its card was charged.",
+        control="The same calls without a log or compensations.",
+        experiment=transactions.saga,
+        code=["services/order/saga.py", "libs/dockyard/saga/state_machine.py"],
+        page="patterns.md#orchestrated-saga",
+    ),
+    Stop(
+        "two-phase-commit",
+        "Two-phase commit",
+        """Two-phase commit makes several databases commit a change together, or not at all.
+        First each one prepares: it stores the change, keeps its locks, and promises that it can commit.
+        If all have promised, the coordinator records the decision and tells them to commit.
+        No change is visible before the decision, although the commits then arrive one by one.
+        The protocol blocks: while the coordinator is down, prepared transactions keep their locks.""",
+        demonstration="Shipping is frozen, so an order stays undecided after inventory has done its part.",
+        control="The same order as a saga, which shows the deduction before the decision.",
+        experiment=transactions.two_phase_commit,
+        code=["libs/dockyard/participant/prepared_transactions.py", "libs/dockyard/saga/compiler.py"],
+        page="patterns.md#two-phase-commit",
+    ),
+    Stop(
+        "idempotency",
+        "Idempotency",
+        """After a timeout, a client does not know whether its request took effect, so it retries.
+        An operation is idempotent if repeating it has no further effect.
+        The client gives each request a key, and sends the same key with every retry.
+        The service stores the key and the result in the same transaction as the change.
+        A duplicate gets the stored result. It is delivered again, but takes effect only once.""",
+        demonstration="A client sends the same order three times with one key.",
+        control="Each request has a new key.",
+        experiment=transactions.idempotency,
+        code=["libs/dockyard/participant/barrier.py", "services/order/handlers.py"],
+        page="patterns.md#idempotency",
+    ),
+    Stop(
+        "two-generals",
+        "Two generals",
+        """Each of two generals will attack only if sure that the other will, and any messenger can be lost.
+        No finite exchange makes both sure, because the sender of the last message cannot know that it arrived.
+        Likewise, a caller without a response cannot tell a lost request from a lost response.
+        Dockyard does not solve this. The payment service records the charge as in doubt, and retries with its key.
+        The two sides can disagree for a while, and agree once a request and its response get through.""",
+        demonstration="The payment provider charges a card and drops its response. The caller retries with its key.",
+        control="The caller assumes that the charge failed, and sends a new one.",
+        experiment=transactions.two_generals,
+        code=["libs/dockyard/participant/external/action.py", "services/psp/simulation.py"],
+        page="how-to/call-an-outside-api.md",
+    ),
+    Stop(
+        "flp",
+        "FLP impossibility",
+        """Fischer, Lynch and Paterson (1985) studied consensus when delays have no bound and messages are never lost.
+        If even one process may crash, every deterministic protocol that is safe has a run that never decides.
+        The cause is that no process can tell a crashed peer from a slow one. Raft and Paxos have such runs too.
+        Practical systems stay safe under any timing, and use timeouts to make progress when the timing is good.
+        A checkout illustrates that choice: a timeout aborts it, but it is parked until the refund is certain.""",
+        demonstration="Payment is frozen during a choreographed checkout. The order times out and is parked.",
+        control="",
+        experiment=transactions.flp,
+        code=["services/order/choreography_timeouts.py", "libs/dockyard/saga/state_machine.py"],
+        page="coordination.md#resolve-a-stuck-order",
+    ),
+    Stop(
+        "event-sourcing",
+        "Event sourcing",
+        """A row that is updated in place shows the current state, but not how it came about.
+        With event sourcing, the stored state of an order is an append-only stream of events.
+        The service computes the current state, or any earlier one, by applying the events in order.
+        Each append names the version that it expects, so only one of two concurrent writers succeeds.
+        Events are kept forever, so the code must be able to read every old version of them.""",
+        demonstration="An order is placed and cancelled, and then replayed up to each of its events.",
+        control="",
+        experiment=transactions.event_sourcing,
+        code=["libs/dockyard/eventsourcing/store.py", "services/order/domain.py"],
+        page="patterns.md#event-sourcing",
+    ),
+    Stop(
+        "cqrs",
+        "CQRS",
+        """Command query responsibility segregation uses separate models for writes and for reads.
+        Here commands append events, which cannot serve a query such as a customer's latest orders.
+        A projection applies the events to a read model, a table that is shaped for such queries.
+        The read model lags, so a client that must see its own write sends that write's position.
+        It holds only derived data, so it can be rebuilt from the events at any time.""",
+        demonstration="An order's row is deleted from the read model, which is then rebuilt from the events.",
+        control="",
+        experiment=transactions.cqrs,
+        code=["services/order/read_model.py", "libs/dockyard/eventsourcing/rebuild.py"],
+        page="patterns.md#cqrs",
+    ),
+    Stop(
+        "vector-clocks",
+        "Vector clocks",
+        """Timestamps cannot tell whether one edit knew of another, or whether the two were concurrent.
+        A vector clock can: it has one counter per writer. If it counts only updates, it is a version vector.
+        An edit follows another if its vector is at least as high everywhere. If neither does, they are concurrent.
+        Each cart edit carries the vector that its device last saw, and replaces only what that vector covers.
+        Vectors only detect concurrency. An observed-remove CRDT resolves it, and keeps concurrent additions.""",
+        demonstration="A phone and a laptop each add an item to one cart, without having seen the other's edit.",
+        control="The last write wins.",
+        experiment=transactions.vector_clocks,
+        code=["services/cart/domain.py"],
+        page="carts.md#how-the-merge-works",
+    ),
+    Stop(
+        "backpressure",
+        "Backpressure",
+        """Accepting an order is fast, but finishing it depends on other services.
+        If one of them stalls, the backlog of accepted orders grows without limit.
+        Backpressure passes the slowness on to the producer, instead of hiding it in a queue.
+        The order service measures the age of its backlog, and responds with 429 and Retry-After while it is too old.
+        Accepted orders continue, and new ones are admitted again when the backlog has drained.""",
+        demonstration="Payment is frozen until a backlog of orders has formed.",
+        control="The order service has no admission control.",
+        experiment=failures.backpressure,
+        code=["libs/dockyard/resilience/backpressure.py", "services/order/admission.py"],
+        page="patterns.md#backpressure",
+    ),
+    Stop(
+        "circuit-breaker",
+        "Circuit breaker",
+        """Calls to a dependency that hangs use up the caller's connections, and slow the dependency's recovery.
+        A circuit breaker counts the failed and slow calls, and opens when there are too many.
+        While it is open, calls fail at once and do not reach the dependency.
+        After a pause it is half-open and admits one trial call, whose outcome closes or reopens it.
+        Each process has its own breaker, and a rejection such as a declined card is not a failure.""",
+        demonstration="The payment provider accepts requests and never responds. Then it recovers.",
+        control="The payment service has no breaker.",
+        experiment=failures.circuit_breaker,
+        code=["libs/dockyard/resilience/circuit_breaker.py", "libs/dockyard/resilience/call_policy.py"],
+        page="patterns.md#circuit-breaker",
+    ),
+    Stop(
+        "leases",
+        "Leases",
+        """A lock that a crashed process holds is never released. A lease is a lock that expires unless it is renewed.
+        A replica of the order service runs sagas only under a lease, and the others take over when it expires.
+        But the replica may only have been frozen, and may resume in the middle of a write.
+        So each lease has a fencing token, a number that is higher than all earlier ones.
+        Every write to the saga log checks the token, and the database rejects those of a former owner.""",
+        demonstration="One of three replicas is frozen for longer than its lease, with sagas in flight.",
+        control="There is one replica, so nothing takes over when its lease expires.",
+        experiment=failures.leases,
+        code=["libs/dockyard/cluster/membership.py", "libs/dockyard/saga/postgres_log.py"],
+        page="patterns.md#leases-and-fencing",
+    ),
+    Stop(
+        "consistent-hashing",
+        "Consistent hashing",
+        """If a key belongs to member number hash(key) mod N, most keys move when N changes.
+        Consistent hashing puts members and keys on a ring, and a key belongs to the next member on it.
+        When a member leaves, only its own keys move, about 1/N of all. Many points per member even out the shares.
+        Every process with the same list of members computes the same owners, without communicating.
+        Replicas divide a failed replica's sagas in this way, and Cassandra places carts on its token ring.""",
+        demonstration="Two replicas divide the sagas of a frozen third. Sample keys are then mapped to both rings.",
+        control="The sample keys are assigned by hash mod N. This is computed, because no service does it.",
+        experiment=failures.consistent_hashing,
+        code=["libs/dockyard/cluster/hash_ring.py"],
+        page="replicas.md#leases-and-fencing",
+    ),
+    Stop(
+        "chaos-engineering",
+        "Chaos engineering",
+        """Recovery code runs rarely, so its bugs stay hidden until a real failure.
+        Chaos engineering states a hypothesis about a system's steady state, and injects faults to disprove it.
+        Here the hypothesis is that no order fails, and that no money or stock is lost.
+        A drill applies load and faults, and then an audit checks the databases of all services.
+        Drills use a temporary platform. An experiment in production must also limit the users that it affects.""",
+        demonstration="The drill `kill` kills each replica of the checkout's four services in turn, under load.",
+        control="",
+        experiment=clusters.chaos_engineering,
+        code=["lab/drill/process_failures.py", "services/shop/audit/rules.py"],
+        page="guarantees.md#how-the-guarantees-are-checked",
+    ),
+    Stop(
+        "consensus",
+        "Consensus",
+        """Consensus makes processes agree on one value, or on one log, although some of them crash.
+        In Raft, a majority elects a leader for a term, and the leader commits an entry by storing it on a majority.
+        Any two majorities overlap, and no member votes for a log that is behind its own, so committed entries survive.
+        Three members tolerate one failure. Without a majority, the cluster commits nothing.
+        Dockyard implements no consensus. Patroni uses Raft in etcd to agree on the PostgreSQL primary.""",
+        demonstration="The leader of etcd is frozen, and then a second member. The drill `failover` elects primaries.",
+        control="",
+        experiment=clusters.consensus,
+        code=["libs/dockyard_cli/local/patroni.py"],
+        page="failover.md#run-a-cluster-locally",
+        engines=[check_patroni_installed],
+    ),
+    Stop(
+        "split-brain",
+        "Split brain",
+        """In a split brain, both sides of a partition act as the primary, and their histories diverge.
+        When the partition heals, one history is discarded, together with writes that clients saw acknowledged.
+        Patroni's primary holds a lease in etcd, and demotes itself if it cannot renew that lease.
+        Until it does, it still accepts writes, and a frozen Patroni would not demote it at all.
+        Synchronous replication closes that gap: a primary without a standby cannot acknowledge any commit.""",
+        demonstration="The drill `failover` cuts the primary off from etcd and its standbys, but not from clients.",
+        control="Replication is asynchronous, so the old primary acknowledges orders until it is demoted.",
+        experiment=clusters.split_brain,
+        code=["libs/dockyard_cli/local/patroni.py", "lab/drill/postgres_failover.py"],
+        page="failover.md#the-drill",
+        engines=[check_patroni_installed],
+    ),
+    Stop(
+        "quorum",
+        "Quorum",
+        """With N replicas, a write waits for W of them and a read asks R of them.
+        If R + W > N, the two sets overlap, so every read reaches a replica that has each acknowledged write.
+        With N = 3 and R = W = 2, one replica can fail. With R = W = 1, requests are faster, but reads can be stale.
+        Overlap alone is not linearizability: a write that failed may still appear later.
+        PostgreSQL's quorum commit is similar: a commit waits for one of two standbys, and a failover compares both.""",
+        demonstration="The drills `failover` and `cassandra` take replicas away while clients write and read.",
+        control="PostgreSQL commits without a standby, and Cassandra reads and writes at consistency `one`.",
+        experiment=clusters.quorum,
+        code=["libs/dockyard_cli/local/patroni.py", "services/cart/cassandra.py"],
+        page="failover.md#what-the-services-need",
+        engines=[check_patroni_installed, check_cassandra_installed],
+    ),
+    Stop(
+        "gossip",
+        "Gossip",
+        """Gossip spreads information through a cluster without a leader or a central registry.
+        Once a second, each Cassandra node exchanges what it knows about all nodes with a few random peers.
+        News reaches all N nodes in a number of rounds that grows like log N, with high probability.
+        Each node judges for itself that a peer is down, when that peer's heartbeat stops advancing for too long.
+        Nodes can disagree for a while, so gossip is not consensus. Here it carries membership, and not the carts.""",
+        demonstration="The drill `cassandra` freezes a node until the others mark it down, and later replaces it.",
+        control="",
+        experiment=clusters.gossip,
+        code=["lab/drill/cassandra_cluster.py", "lab/drill/cassandra_failures.py"],
+        page="carts.md#store-carts-in-cassandra",
+        engines=[check_cassandra_installed],
+    ),
+    Stop(
+        "cap",
+        "CAP theorem",
+        """In CAP, consistency means linearizability: every operation appears to act on a single, current copy.
+        Availability means that every request to a node that has not failed gets a result, and not an error.
+        If the network can partition, no system can guarantee both (Gilbert and Lynch, 2002).
+        It is not a free choice of two out of three: the conflict arises in a partition, and each operation can choose.
+        Here carts and products stay available and are marked stale, while a checkout without a quorum is refused.""",
+        demonstration="The drill `cap` partitions the shop while both sides serve clients, and then heals it.",
+        control="Cart requests insist on a quorum, so the minority side gives up availability.",
+        experiment=clusters.cap,
+        code=["services/cart/handlers.py", "services/order/availability.py", "lab/drill/cap_partition.py"],
+        page="carts.md#during-a-partition",
+        engines=[check_cassandra_installed],
+    ),
+)
+STOPS: Mapping[str, Stop] = {stop.name: stop for stop in _STOPS}

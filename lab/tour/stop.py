@@ -1,0 +1,122 @@
+"""A stop of the tour, the observations of its experiment, and the rule that turns them into a verdict."""
+
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Any
+
+from dockyard_cli import HostEnvironmentError
+from lab.tour.lab import Lab
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """A value that an experiment measured, and whether it is the expected one.
+
+    Attributes:
+        needs_pattern: True if the control must miss this expectation. The control must meet all others, which show
+            that it suffered the same fault.
+    """
+
+    name: str
+    value: object
+    expected: str
+    met: bool
+    needs_pattern: bool = False
+
+    def is_as_predicted(self, *, is_control: bool) -> bool:
+        return self.met != (is_control and self.needs_pattern)
+
+
+def exactly(name: str, value: object, expected: object) -> Observation:
+    return Observation(name, value, str(expected), value == expected)
+
+
+def at_least(name: str, value: float, limit: float) -> Observation:
+    return Observation(name, value, f"≥ {limit:g}", value >= limit)
+
+
+def at_most(name: str, value: float, limit: float) -> Observation:
+    return Observation(name, value, f"≤ {limit:g}", value <= limit)
+
+
+def guarantee(observation: Observation) -> Observation:
+    """Mark an observation as one that holds only with the pattern."""
+    return replace(observation, needs_pattern=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """One pattern of the tour.
+
+    Attributes:
+        explanation: Five lines.
+        demonstration: What the experiment does.
+        control: What differs in the control. Empty if there is none.
+        experiment: Runs the demonstration, or the control if the lab says so.
+        code: Paths from the root of the repository.
+        page: A path in docs/, with an optional anchor.
+        engines: Functions that raise `HostEnvironmentError` if a program that the stop needs is not installed.
+    """
+
+    name: str
+    title: str
+    explanation: str
+    demonstration: str
+    control: str
+    experiment: Callable[[Lab], Coroutine[Any, Any, Sequence[Observation]] | Sequence[Observation]]
+    code: Sequence[str]
+    page: str
+    engines: Sequence[Callable[[], object]] = ()
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines of the explanation, without indentation."""
+        return [line.strip() for line in self.explanation.splitlines()]
+
+
+class Outcome(StrEnum):
+    PASSED = "passed"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The result of a stop. `reason` is empty if it passed, and `control` is None if no control ran."""
+
+    stop: str
+    verdict: Outcome
+    reason: str
+    demonstration: Sequence[Observation] = ()
+    control: Sequence[Observation] | None = None
+
+
+def visit(stop: Stop, lab: Lab) -> Verdict:
+    """Run a stop's demonstration and its control, and judge them. Any error makes the stop fail."""
+    try:
+        for check_installed in stop.engines:
+            check_installed()
+    except HostEnvironmentError as error:
+        return Verdict(stop.name, Outcome.SKIPPED, str(error))
+    demonstration: Sequence[Observation] = ()
+    try:
+        with lab.stop_platforms_on_error():
+            demonstration = lab.run(stop.experiment)
+            control = replace(lab, is_control=True).run(stop.experiment) if stop.control else None
+    except Exception as error:  # noqa: BLE001  (the tour continues with the next stop)
+        return Verdict(stop.name, Outcome.FAILED, repr(error), demonstration)
+    reason = _find_failure(demonstration, control)
+    return Verdict(stop.name, Outcome.FAILED if reason else Outcome.PASSED, reason, demonstration, control)
+
+
+def _find_failure(demonstration: Sequence[Observation], control: Sequence[Observation] | None) -> str:
+    if not demonstration:
+        return "the demonstration observed nothing"
+    if missed := [item.name for item in demonstration if not item.met]:
+        return f"the demonstration missed: {'; '.join(missed)}"
+    if control is not None and not any(item.needs_pattern for item in control):
+        return "the control checked no guarantee"
+    if unexpected := [item.name for item in control or () if not item.is_as_predicted(is_control=True)]:
+        return f"the control did not fail as it should: {'; '.join(unexpected)}"
+    return ""

@@ -1,0 +1,152 @@
+"""The tour's experiments with single orders and carts. Each takes a few seconds on the shared platform."""
+
+import httpx
+
+from lab.tour.lab import Lab, frozen
+from lab.tour.stop import Observation, exactly, guarantee
+
+COUNT_PREPARED = "SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()"
+
+
+async def saga(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+        stock = await shop.get_stock("bulb")
+        order_id = await shop.place("bulb", zone="AQ", coordination="naive" if lab.is_control else "orchestrated")
+        return [
+            exactly("status of the order", await shop.wait_for_status(order_id), "rejected"),
+            exactly("charges before the rejection", await shop.count_charges(), 1),
+            guarantee(exactly("cents not refunded", await shop.get_cents_kept(), 0)),
+            guarantee(exactly("units not returned to stock", stock - await shop.get_stock("bulb"), 0)),
+        ]
+
+
+async def two_phase_commit(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+        stock = await shop.get_stock("shade")
+        with frozen(shop.env.platform, "shipping"):
+            order_id = await shop.place("shade", coordination="orchestrated" if lab.is_control else "twophase")
+            await shop.wait("the payment step, which follows the stock step", shop.count_charges)
+            prepared, visible = await shop.query("inventory", COUNT_PREPARED), stock - await shop.get_stock("shade")
+        status = await shop.wait_for_status(order_id)
+        await shop.wait("the commit", lambda: shop.query("inventory", COUNT_PREPARED), lambda count: count == 0)
+        return [
+            guarantee(exactly("prepared transactions in inventory before the decision", prepared, 1)),
+            guarantee(exactly("units visibly deducted before the decision", visible, 0)),
+            exactly("status of the order", status, "confirmed"),
+            exactly("units deducted after the decision", stock - await shop.get_stock("shade"), 1),
+        ]
+
+
+async def idempotency(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+        key = "" if lab.is_control else shop.env.new_key_prefix()
+        order_ids = [await shop.place(key=key) for _ in range(3)]
+        return [
+            exactly("requests whose order was confirmed", await shop.count_confirmed(order_ids), 3),
+            guarantee(exactly("distinct orders", len(set(order_ids)), 1)),
+            guarantee(exactly("charges", await shop.count_charges(), 1)),
+        ]
+
+
+async def two_generals(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+        reference, api_key = shop.env.new_key_prefix(), shop.env.platform.environment("psp")["DOCKYARD_PSP_API_KEY"]
+        body = {"amount_minor": 100, "currency": "EUR", "card_token": "tok_lost_response", "reference": reference}
+
+        async def charge(key: str) -> str:
+            headers = {"X-API-Key": api_key, "Idempotency-Key": key}
+            try:
+                response = await shop.api.http.post(f"{shop.api.urls['psp']}/v1/charges", json=body, headers=headers)
+            except httpx.TransportError:
+                return "none"
+            return str(response.raise_for_status().json()["status"])
+
+        observations = [
+            exactly("response to the first request", await charge(reference), "none"),
+            exactly("charges after the first request", await shop.count_charges(), 1),
+        ]
+        response = await charge(shop.env.new_key_prefix() if lab.is_control else reference)
+        observations += [
+            guarantee(exactly("response to the retry", response, "captured")),
+            guarantee(exactly("charges after the retry", await shop.count_charges(), 1)),
+        ]
+        if not lab.is_control:
+            earlier_charges = await shop.count_charges()
+            order_id = await shop.place(card_token="tok_lost_response")
+            observations += [
+                exactly("status of an order with that card", await shop.wait_for_status(order_id), "confirmed"),
+                exactly("charges for that order", await shop.count_charges() - earlier_charges, 1),
+            ]
+        return observations
+
+
+async def flp(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+        stock = await shop.get_stock("bulb")
+        with frozen(shop.env.platform, "payment"):
+            order_id = await shop.place("bulb", coordination="choreographed")
+            lab.on_progress("payment is frozen; waiting until the order is parked")
+            order = await shop.wait("parking", lambda: shop.get_order(order_id), lambda order: order["parked_reason"])
+        return [
+            exactly("status of the parked order while payment is silent", order["status"], "pending"),
+            exactly("status after payment responds again", await shop.wait_for_status(order_id), "rejected"),
+            exactly("cents not refunded", await shop.get_cents_kept(), 0),
+            exactly("units not returned to stock", stock - await shop.get_stock("bulb"), 0),
+        ]
+
+
+async def event_sourcing(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+        order_id = await shop.place()
+        await shop.wait_for_status(order_id)
+        await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
+        await shop.wait("the cancellation", lambda: shop.get_order(order_id), lambda it: it["status"] == "cancelled")
+        events = (await shop.api.get("order", f"/v1/orders/{order_id}/history"))["events"]
+        replayed = [(await shop.get_order(order_id, as_of=event["version"]))["status"] for event in events]
+        expected_types = ["OrderPlaced", "OrderConfirmed", "CancelRequested", "OrderCancelled"]
+        return [
+            exactly("stored events", [event["type"] for event in events], expected_types),
+            exactly("status replayed up to each event", replayed, ["pending", "confirmed", "confirmed", "cancelled"]),
+        ]
+
+
+async def cqrs(lab: Lab) -> list[Observation]:
+    async with lab.shop() as shop:
+
+        async def list_statuses() -> list[str]:
+            page = await shop.api.get("order", "/v1/orders", params={"customer": "grace"})
+            return [order["status"] for order in page["orders"]]
+
+        await shop.place(customer="grace")
+        await shop.wait("the projection", list_statuses, lambda statuses: statuses == ["confirmed"])
+        await shop.query("order", "DELETE FROM order_view WHERE customer_id = 'grace'")
+        after_deletion = await list_statuses()
+        path, key = "/v1/projections/order_view/rebuild", {"Idempotency-Key": shop.env.new_key_prefix()}
+        await shop.wait(
+            "the rebuild", lambda: shop.api.post("order-admin", path, headers=key), lambda it: it["is_done"]
+        )
+        return [
+            exactly("orders listed after deleting the row", after_deletion, []),
+            exactly("orders listed after the rebuild", await list_statuses(), ["confirmed"]),
+        ]
+
+
+async def vector_clocks(lab: Lab) -> list[Observation]:
+    async with lab.shop(control_platform=lab.is_control) as shop:
+
+        async def edit(device: str, seen: dict[str, int], sku: str, quantity: int) -> list[str]:
+            edits = [{"device": device, "seen": seen, "sku": sku, "quantity": quantity}]
+            cart = await shop.api.post("cart", "/v1/carts/tour/edits", {"edits": edits})
+            return sorted(item["sku"] for item in cart["items"])
+
+        observations = [
+            exactly("cart after the phone adds a lamp", await edit("phone", {}, "lamp", 1), ["lamp"]),
+            guarantee(exactly("after a concurrent addition", await edit("laptop", {}, "bulb", 1), ["bulb", "lamp"])),
+        ]
+        if not lab.is_control:
+            seen = {"phone": 1, "laptop": 1}
+            observations += [
+                exactly("after a removal that has seen the lamp", await edit("laptop", seen, "lamp", 0), ["bulb"]),
+                exactly("after the phone resends its addition", await edit("phone", {}, "lamp", 1), ["bulb"]),
+            ]
+        return observations
