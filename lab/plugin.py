@@ -1,26 +1,24 @@
 """The shop's plugin, extended with the lab's commands and the playground. `dockyard.toml` names this module."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-from lab.commands import bench, compare, demo, drill, tour
+from dockyard_cli import Command
 from shop.cli.plugin import plugin as shop_plugin
-
-if TYPE_CHECKING:
-    from dockyard_cli import Playground
-
-
-def create_playground() -> "Playground":
-    # Every command imports this module, and only the console needs FastAPI.
-    from lab.playground.page import playground
-
-    return playground
-
 
 plugin = replace(
     shop_plugin,
     description="Run the Dockyard platform, place and inspect orders, and test it under load and failures.",
-    commands=[*shop_plugin.commands, *(module.register for module in (bench, compare, demo, drill, tour))],
-    help_sections={**shop_plugin.help_sections, "Test and measure": ("tour", "demo", "drill", "bench", "compare")},
-    playground=create_playground,
+    commands={
+        **shop_plugin.commands,
+        "Test and measure": [
+            Command("tour", "lab.commands.tour", "Explain and demonstrate eighteen distributed-systems patterns."),
+            Command("demo", "lab.commands.demo", "Place orders, kill two services, and check that nothing was lost."),
+            Command("drill", "lab.commands.drill", "Run a failure or overload drill."),
+            Command("bench", "lab.commands.bench", "Measure order throughput, latency and resource usage."),
+            Command(
+                "compare", "lab.commands.compare", "Compare the cost and guarantees of the checkout coordination modes."
+            ),
+        ],
+    },
+    playground="lab.playground.page:playground",
 )

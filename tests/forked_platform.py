@@ -14,7 +14,7 @@ from typing import Any, NoReturn
 
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import configure_logging
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.forked_module import run_module_and_exit
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory

@@ -17,7 +17,8 @@ from typer.core import TyperGroup
 from dockyard.http.problem_types import PROBLEM_TYPES
 from dockyard.telemetry import metrics
 from dockyard_cli.asyncapi.document import ENVELOPE, build_document, describe_service, import_service
-from dockyard_cli.cli import HELP_SECTIONS, create_app
+from dockyard_cli.cli import load_all_commands
+from dockyard_cli.commands.table import BUILTIN_COMMANDS
 from dockyard_cli.options_and_output import exit_codes_help
 from dockyard_cli.system import System
 
@@ -72,17 +73,13 @@ def _codes(names: Iterable[str]) -> str:
 
 
 def _commands(system: System) -> Iterator[str]:
-    root = typer.main.get_command(create_app())
-    assert isinstance(root, TyperGroup)
-    shop = [name for names in system.load_plugin().help_sections.values() for name in names]
-    sections = {**HELP_SECTIONS, "Commands of the shop": shop}
-    if unlisted := root.commands.keys() - {name for names in sections.values() for name in names}:
-        raise ValueError(f"the command {min(unlisted)} is in no help section; add it to HELP_SECTIONS")
+    root = load_all_commands()
+    shop = [entry for entries in system.load_plugin().commands.values() for entry in entries]
     yield exit_codes_help()
-    for title, names in sections.items():
+    for title, entries in {**BUILTIN_COMMANDS, "Commands of the shop": shop}.items():
         yield f"## {title}"
-        for name in names:
-            yield from _command(root.commands[name], f"dockyard {name}")
+        for entry in entries:
+            yield from _command(root.commands[entry.name], f"dockyard {entry.name}")
 
 
 def _command(command: Any, path: str) -> Iterator[str]:

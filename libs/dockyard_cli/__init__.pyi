@@ -13,9 +13,9 @@ from .client_tls import tls_verify as tls_verify
 from .client_tls import with_admin_scheme as with_admin_scheme
 from .console.context import ConsoleRequest as ConsoleRequest
 from .console.context import Playground as Playground
+from .errors import HostEnvironmentError as HostEnvironmentError
 from .local.child_process import ChildProcessCommand as ChildProcessCommand
 from .local.child_process import start_child as start_child
-from .local.errors import HostEnvironmentError as HostEnvironmentError
 from .local.health_metrics import ReplicaLeaseMetrics as ReplicaLeaseMetrics
 from .local.health_metrics import fetch_health as fetch_health
 from .local.options import HighAvailability as HighAvailability
@@ -35,6 +35,7 @@ from .options_and_output import exit_codes_help as exit_codes_help
 from .options_and_output import format_timestamp as format_timestamp
 from .options_and_output import print_result as print_result
 from .options_and_output import print_stderr as print_stderr
+from .plugins import Command as Command
 from .plugins import Plugin as Plugin
 from .remote_deployment import PlatformEndpoints as PlatformEndpoints
 from .remote_deployment import audit_database_urls as audit_database_urls

@@ -1,10 +1,12 @@
 """Discovery of the services' admin APIs, and requests to them with an operator's token."""
 
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from dockyard.auth import OPERATOR
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard_cli.api_client import (
     REQUEST_TIMEOUT_SECONDS,
@@ -14,9 +16,6 @@ from dockyard_cli.api_client import (
     request_json,
 )
 from dockyard_cli.options_and_output import print_stderr
-
-# A copy of dockyard.auth.OPERATOR, so that every command need not import that package.
-OPERATOR = "operator"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +85,6 @@ def query_services(
     Raises:
         ApiResponseError: If a service responds with another error.
     """
-    from concurrent.futures import ThreadPoolExecutor
-
     with ThreadPoolExecutor(len(apis) or 1) as threads:
         futures = {name: threads.submit(api.get, path, query) for name, api in apis.items()}
     responses, failures = {}, {}

@@ -4,23 +4,23 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import urlsplit
 
+import httpx
 import typer
 
 from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError
+from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard_cli.client_tls import tls_verify
 from dockyard_cli.credentials import bearer_headers, describe_token_problem, environment_token
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, homes_directory
+from dockyard_cli.local.service_config import find_free_offset
 from dockyard_cli.options_and_output import print_stderr
+from dockyard_cli.remote_deployment import PlatformEndpoints, RemoteDeployment
 from dockyard_cli.system import HOST, describe_missing_file
-
-if TYPE_CHECKING:
-    import httpx
-
-    from dockyard_cli.local.options import PlatformOptions
-    from dockyard_cli.remote_deployment import PlatformEndpoints
 
 IDEMPOTENCY_KEY_HEADER = "Idempotency-Key"
 REQUEST_TIMEOUT_SECONDS = 10.0
@@ -63,15 +63,12 @@ class ApiResponseError(DockyardError):
         return f"{self.code}: {self.message} (HTTP {self.details['status']}){suffix and f'; {suffix}'}"
 
 
-def find_platform(home: Path) -> "PlatformEndpoints":
+def find_platform(home: Path) -> PlatformEndpoints:
     """Return the endpoints of the platform that `home` refers to: a local data directory or a deployment file.
 
     Raises:
         UnavailableError: If the local platform is not running.
     """
-    from dockyard_cli.local.platform import LocalPlatform
-    from dockyard_cli.remote_deployment import RemoteDeployment
-
     if home.is_file():
         return RemoteDeployment.from_file(home)
     platform = LocalPlatform.open(home)
@@ -80,15 +77,12 @@ def find_platform(home: Path) -> "PlatformEndpoints":
     return platform
 
 
-def find_platform_at(home: Path, address: str) -> "PlatformEndpoints | None":
+def find_platform_at(home: Path, address: str) -> PlatformEndpoints | None:
     """Return the platform in `home` if it is running and one of its services listens at a URL or `host:port`.
 
     A development token may go to an address that the user typed only if this function finds a platform. Any other
     server could use the token to call the platform.
     """
-    from dockyard_cli.local.platform import LocalPlatform
-    from dockyard_cli.remote_deployment import RemoteDeployment
-
     listener = _parse_listener(address)
     if listener is None:
         return None
@@ -126,16 +120,12 @@ def _parse_listener(address: str) -> tuple[str, int | None] | None:
 
 
 @contextmanager
-def ensure_platform(home: Path, options: "PlatformOptions", *, keep: bool = False) -> "Iterator[PlatformEndpoints]":
+def ensure_platform(home: Path, options: PlatformOptions, *, keep: bool = False) -> Iterator[PlatformEndpoints]:
     """Yield the endpoints of a platform, starting a local one for the duration of the block if none is running.
 
     With `keep`, a platform that was started here stays running. A new platform uses other ports if the default ports
     are busy.
     """
-    from dockyard_cli.local.platform import LocalPlatform
-    from dockyard_cli.local.service_config import find_free_offset
-    from dockyard_cli.remote_deployment import RemoteDeployment
-
     if home.is_file():
         yield RemoteDeployment.from_file(home)
         return
@@ -163,8 +153,6 @@ def not_running_message(home: PlatformHomeDirectory) -> str:
 
 def idempotency_header(key: str = "") -> dict[str, str]:
     """Return an `Idempotency-Key` HTTP header with the value `key`, or with a new key if `key` is empty."""
-    from dockyard.runtime.clock import IdGenerator, SystemClock
-
     return {IDEMPOTENCY_KEY_HEADER: key or IdGenerator(SystemClock()).new("cli")}
 
 
@@ -180,8 +168,6 @@ def request_json(
         UnavailableError: If the service is unreachable or its response is not JSON.
         InvalidRequestError: If `base_url` is not a valid URL.
     """
-    import httpx
-
     try:
         response = httpx.request(
             method, base_url + path, timeout=timeout_seconds, trust_env=False, verify=tls_verify(base_url), **request
@@ -202,7 +188,7 @@ def request_json(
         raise UnavailableError(f"{base_url} is not a Dockyard service: its response is not JSON") from None
 
 
-def parse_api_error(response: "httpx.Response") -> ApiResponseError:
+def parse_api_error(response: httpx.Response) -> ApiResponseError:
     """Convert an HTTP error response to an `ApiResponseError`, using its problem details (RFC 9457) if it has any."""
     status = {"status": str(response.status_code)}
     try:

@@ -4,19 +4,18 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import httpx
 import typer
+from rich.console import Group, RenderableType
 
 from dockyard_cli.admin_api import AdminApi
 from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, parse_api_error
 from dockyard_cli.client_tls import tls_verify
 from dockyard_cli.coordinators import TRANSACTIONS_PATH, transaction_path
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
-
-if TYPE_CHECKING:
-    import httpx
-    from rich.console import RenderableType
+from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
 PAGE_SIZE = 200
 # Maximum requests in flight. Each one uses a transaction in the coordinator's database.
@@ -79,8 +78,6 @@ def run_bulk_action(
     interrupted run can be repeated: resolved transactions no longer match, and with the same idempotency key no action
     is applied twice.
     """
-    import httpx
-
     state, filters = STATE_BY_ACTION.get(action_type, "parked"), parse_filters(where)
     matches = list(islice(((api, tx) for api in coordinators for tx in find_transactions(api, state, filters)), limit))
     if dry_run:
@@ -108,10 +105,8 @@ def run_bulk_action(
 
 
 def _apply_action(
-    client: "httpx.Client", api: AdminApi, action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
+    client: httpx.Client, api: AdminApi, action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
 ) -> dict[str, Any]:
-    import httpx
-
     transaction_id = tx["transaction_id"]
     try:
         url = f"{api.url}{transaction_path(transaction_id)}/{action_type}"
@@ -129,11 +124,7 @@ def _summarise(tx: dict[str, Any]) -> dict[str, Any]:
     return {name: tx[name] for name in ("transaction_id", "kind", "status", "step", "reason")}
 
 
-def _render(action_type: str, result: dict[str, Any]) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli.tables import PlainTextLine, ResponsiveTable
-
+def _render(action_type: str, result: dict[str, Any]) -> RenderableType:
     table = ResponsiveTable("transaction", "kind", "step", "reason", "outcome")
     for item in result["outcomes"]:
         outcome = item.get("error") or item["outcome"]

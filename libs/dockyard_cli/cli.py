@@ -1,29 +1,24 @@
 """The `dockyard` command line application and its top-level error handling.
 
-Every module in `libs/dockyard_cli/commands/` adds its commands through a `register(app)` function. The plugin of
-the current directory's system adds its own.
+The built-in commands are listed in `dockyard_cli.commands.table`. The plugin of the current directory's system adds its
+own.
 """
 
-import pkgutil
-import re
-import shutil
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from importlib import import_module
-from itertools import groupby
-from typing import Annotated, Any, ClassVar
+from collections.abc import Sequence
+from importlib.metadata import version
+from typing import Annotated, Any
 
 import typer
-from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from dockyard.errors import DockyardError, InvalidRequestError
-from dockyard_cli import commands
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.command_group import LazyGroup
+from dockyard_cli.commands.table import BUILTIN_COMMANDS
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.options_and_output import (
     EXIT_ENVIRONMENT,
     EXIT_FAILED,
     EXIT_USAGE,
-    exit_codes_help,
     print_json_error,
     print_line,
     print_stderr,
@@ -31,119 +26,41 @@ from dockyard_cli.options_and_output import (
 from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System, find_file
 
-# On a narrower terminal, Rich truncates long words in its help tables.
-RICH_HELP_WIDTH_MIN = 80
-
-# The sections of `dockyard --help` and their commands, in display order. Unlisted commands go under "Commands".
-HELP_SECTIONS: Mapping[str, Sequence[str]] = {
-    "Generate code": ("new", "vendor"),
-    "Run the platform": ("dev", "env", "up", "down", "restart", "status", "install-servers"),
-    "Use the services": ("token", "call"),
-    "Inspect": ("console", "logs", "trace", "audit", "asyncapi"),
-    "Repair": ("tx", "dead-letters", "rebuild-projection"),
-    "Test and measure": ("fault",),
-    "Prepare a deployment": ("migrate", "deploy", "secrets", "databases"),
-}
 DESCRIPTION = "Generate, run, inspect and repair the services that dockyard.toml describes."
 
 
-class NarrowTerminalHelpCommand(TyperCommand):
-    """A Typer command class that prints plain-text help on narrow terminals, so that no word is truncated."""
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
-            self.rich_markup_mode = None
-        # Rich keeps a docstring's line breaks, so join the lines of each paragraph and let Rich wrap them.
-        self.help = re.sub(r"(?<=\S)\n(?=\S)", " ", self.help or "")
-        _hide_flag_types(self.get_params(ctx))
-        super().format_help(ctx, formatter)
-
-
-class SubcommandHelpGroup(TyperGroup):
-    """A Typer group class for commands with subcommands, such as `dockyard tx`."""
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        _hide_flag_types(self.get_params(ctx))
-        super().format_help(ctx, formatter)
-
-
-def _hide_flag_types(parameters: Sequence[object]) -> None:
-    """Remove the `<bool>` that Typer prints next to a flag, which suggests that the flag takes a value."""
-    for parameter in parameters:
-        if isinstance(parameter, TyperOption) and parameter.is_flag:
-            parameter.metavar = ""
-
-
-class SectionedHelpGroup(SubcommandHelpGroup):
-    """The CLI's top-level command group, whose `--help` lists the commands under headings such as "Inspect"."""
-
-    sections: ClassVar[Mapping[str, Sequence[str]]] = HELP_SECTIONS
-
-    def list_commands(self, ctx: Any) -> list[str]:
-        listed = [name for names in self.sections.values() for name in names if name in self.commands]
-        return listed + [name for name in self.commands if name not in listed]
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
-            self.rich_markup_mode = None
-        for name, command in self.commands.items():
-            if isinstance(command, TyperCommand | TyperGroup):
-                command.rich_help_panel = self._help_section(name)
-        super().format_help(ctx, formatter)
-
-    def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """Write the command sections in plain-text help, where Typer ignores `rich_help_panel`."""
-        for title, names in groupby(self.list_commands(ctx), self._help_section):
-            with formatter.section(title):
-                formatter.write_dl([(name, self.commands[name].get_short_help_str(sys.maxsize)) for name in names])
-
-    def _help_section(self, command_name: str) -> str:
-        return next((title for title, names in self.sections.items() if command_name in names), "Commands")
-
-
 def create_app() -> typer.Typer:
-    """Build the Typer application with all commands.
-
-    Command modules import slow dependencies inside their functions, so that the CLI starts quickly.
-    """
+    """Build the Typer application. It imports no command until one is invoked."""
     plugin = System.find().load_plugin() if find_file() else Plugin()
+    table = {
+        heading: (*BUILTIN_COMMANDS.get(heading, ()), *plugin.commands.get(heading, ()))
+        for heading in (*BUILTIN_COMMANDS, *plugin.commands)
+    }
 
-    class PluginHelpGroup(SectionedHelpGroup):
-        sections: ClassVar[Mapping[str, Sequence[str]]] = {
-            title: (*HELP_SECTIONS.get(title, ()), *plugin.help_sections.get(title, ()))
-            for title in (*HELP_SECTIONS, *plugin.help_sections)
-        }
+    class RootGroup(LazyGroup):
+        def __init__(self, **options: Any) -> None:
+            super().__init__(table, **options)
 
     app = typer.Typer(
         name="dockyard",
-        cls=PluginHelpGroup,
+        cls=RootGroup,
         help=plugin.description or DESCRIPTION,
         no_args_is_help=True,
         pretty_exceptions_enable=False,
     )
     app.callback()(_global_options)
-    for module in pkgutil.iter_modules(commands.__path__):
-        import_module(f"{commands.__name__}.{module.name}").register(app)
-    for register in plugin.commands:
-        register(app)
-    for group in app.registered_groups:
-        group.cls = SubcommandHelpGroup
-    for command in _iter_commands(app):
-        command.epilog = command.epilog or exit_codes_help()
-        command.cls = NarrowTerminalHelpCommand
     return app
 
 
-def _iter_commands(app: typer.Typer) -> "Iterator[typer.models.CommandInfo]":
-    yield from app.registered_commands
-    for group in app.registered_groups:
-        assert group.typer_instance is not None
-        yield from _iter_commands(group.typer_instance)
+def load_all_commands() -> LazyGroup:
+    """Return the top-level group with every command imported, for the reference pages and for tests."""
+    root = typer.main.get_command(create_app())
+    assert isinstance(root, LazyGroup)
+    root.load_all()
+    return root
 
 
 def _print_version(requested: bool) -> None:
-    from importlib.metadata import version
-
     if requested:
         print_line(f"dockyard {version('dockyard')}")
         raise typer.Exit

@@ -4,20 +4,17 @@ The certificates are read from the directory in DOCKYARD_TLS_DIRECTORY. See docs
 """
 
 import os
+import ssl
 from functools import cache
-from typing import TYPE_CHECKING
 
-from dockyard_cli.local.errors import HostEnvironmentError
-
-if TYPE_CHECKING:
-    import ssl
-
-    from dockyard.runtime.certificates import CertificateStore
+from dockyard.errors import StartupError
+from dockyard.runtime.certificates import CertificateStore, get_certificate_store
+from dockyard_cli.errors import HostEnvironmentError
 
 TLS_DIRECTORY_ENV = "DOCKYARD_TLS_DIRECTORY"
 
 
-def load_client_certificates() -> "CertificateStore | None":
+def load_client_certificates() -> CertificateStore | None:
     """Load the CLI's TLS certificates, or return None if DOCKYARD_TLS_DIRECTORY is not set.
 
     Raises:
@@ -26,16 +23,13 @@ def load_client_certificates() -> "CertificateStore | None":
     directory = os.environ.get(TLS_DIRECTORY_ENV, "")
     if not directory:
         return None
-    from dockyard.errors import StartupError
-    from dockyard.runtime.certificates import get_certificate_store
-
     try:
         return get_certificate_store(directory)
     except StartupError as error:
         raise HostEnvironmentError(str(error)) from None
 
 
-def tls_verify(url: str) -> "ssl.SSLContext | bool":
+def tls_verify(url: str) -> ssl.SSLContext | bool:
     """Return the value of httpx's `verify` argument for a request to `url`.
 
     The public CA bundle is loaded only for https URLs, because loading it takes as long as twenty requests.
@@ -50,9 +44,7 @@ def tls_verify(url: str) -> "ssl.SSLContext | bool":
 
 
 @cache
-def _empty_trust_context() -> "ssl.SSLContext":
-    import ssl
-
+def _empty_trust_context() -> ssl.SSLContext:
     return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 

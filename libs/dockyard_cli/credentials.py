@@ -4,13 +4,12 @@ import getpass
 import os
 import re
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING
 
+from joserfc.errors import JoseError
+
+from dockyard.auth import DevelopmentIssuer
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.local.errors import HostEnvironmentError
-
-if TYPE_CHECKING:
-    from dockyard.auth import DevelopmentIssuer
+from dockyard_cli.errors import HostEnvironmentError
 
 TOKEN_ENV = "DOCKYARD_TOKEN"
 # The syntax of a bearer token (RFC 6750 §2.1).
@@ -31,7 +30,7 @@ class TokenSource(ABC):
         return bool(self._read_development_key())
 
     @property
-    def issuer(self) -> "DevelopmentIssuer":
+    def issuer(self) -> DevelopmentIssuer:
         """The signer of the platform's development tokens. Every access loads the key again.
 
         Raises:
@@ -62,16 +61,12 @@ class TokenSource(ABC):
         return bearer_headers(self.token(subject, *scopes))
 
 
-def load_issuer(private_key: str) -> "DevelopmentIssuer":
+def load_issuer(private_key: str) -> DevelopmentIssuer:
     """Return the signer for a development key, or for a new key if `private_key` is empty.
 
     Raises:
         HostEnvironmentError: If the key is invalid.
     """
-    from joserfc.errors import JoseError
-
-    from dockyard.auth import DevelopmentIssuer
-
     try:
         return DevelopmentIssuer(private_key)
     except (ValueError, JoseError):

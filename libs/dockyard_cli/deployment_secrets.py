@@ -22,6 +22,7 @@ from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.credentials import load_issuer
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
+from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
     build_database_url,
@@ -29,13 +30,11 @@ from dockyard_cli.local.database_provisioning import (
     database_name,
     provision_databases,
 )
-from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
-from dockyard_cli.local.platform import ServiceAddress
 from dockyard_cli.local.redis import new_namespace
 from dockyard_cli.peer_secrets import complete_peer_secrets
 from dockyard_cli.plugins import Secrets
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
-from dockyard_cli.remote_deployment import RemoteDeployment
+from dockyard_cli.remote_deployment import RemoteDeployment, ServiceAddress
 from dockyard_cli.system import ServiceSpec, System
 
 # Subdirectories for the infrastructure and for the CLI ("tools").
@@ -133,8 +132,8 @@ class SecretsDirectory:
         )
         existing = next(self._directory.glob("*/redis_namespace"), None)
         namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
-        for generate in self._system.load_plugin().secrets:
-            created += self._store_together(generate())
+        for generated in self._system.load_plugin().generate_secrets():
+            created += self._store_together(generated)
         logins = {}
         for name, service in self._system.services.items():
             role = database_name(self._system.name, name)

@@ -3,14 +3,15 @@
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
+import msgspec
 import typer
+from rich.console import Console, RenderableType
 
+from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
 from dockyard_cli.local.platform_home import default_home
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
+from dockyard_cli.tables import PlainTextLine
 
 EXIT_FAILED = 1
 """The exit code of a command whose operation failed or was rejected."""
@@ -61,37 +62,16 @@ def exit_codes_help(failed: str = "failure", pending: str = "") -> str:
 PIPE_WIDTH = 1_000_000
 
 
-def escape_unprintable(text: str) -> str:
-    r"""Replace control and invisible characters with escapes such as `\x1b`, so data cannot control the terminal."""
-    if text.isprintable():
-        return text
-    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
-
-
-def escape_unprintable_json(text: str) -> str:
-    r"""Replace unprintable characters in JSON text with `\uXXXX` escapes, which decode to the same value."""
-    return text if text.isprintable() else "".join(char if char.isprintable() else _json_escape(char) for char in text)
-
-
-def _json_escape(char: str) -> str:
-    utf16 = char.encode("utf-16-be", "surrogatepass")
-    return "".join(f"\\u{utf16[offset : offset + 2].hex()}" for offset in range(0, len(utf16), 2))
-
-
 def format_timestamp(timestamp: str) -> str:
     """Format an ISO 8601 timestamp as `YYYY-MM-DD HH:MM:SS`."""
     return timestamp[:19].replace("T", " ")
 
 
-def print_result(value: Any, as_json: bool, render: "Callable[[], RenderableType]") -> None:
+def print_result(value: Any, as_json: bool, render: Callable[[], RenderableType]) -> None:
     """Print a command's result: `value` as one line of JSON if `as_json` is set, otherwise the output of `render`."""
     if as_json:
         print_line(_to_json(value))
     else:
-        from rich.console import Console
-
-        from dockyard_cli.tables import PlainTextLine
-
         console = Console(highlight=False, markup=False, emoji=False)
         if not console.is_terminal:
             console.width = PIPE_WIDTH
@@ -110,12 +90,15 @@ def print_stderr(message: str) -> None:
     sys.stderr.write(escape_unprintable(message.rstrip()) + "\n")
 
 
+def print_progress(message: str) -> None:
+    """Write one step of a long operation to standard error."""
+    print_stderr(f"· {message}")
+
+
 def print_json_error(**error: Any) -> None:
     """Write an error to standard error as one line of JSON, in the form `{"error": {...}}`."""
     sys.stderr.write(_to_json({"error": error}) + "\n")
 
 
 def _to_json(value: Any) -> str:
-    import msgspec
-
     return escape_unprintable_json(msgspec.json.encode(value).decode())

@@ -1,18 +1,28 @@
 """The extension point through which a system adds its own commands, sample data and secrets to the CLI."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import typer
-    from rich.console import RenderableType
-
-    from dockyard_cli.console.context import Playground
-    from dockyard_cli.remote_deployment import PlatformEndpoints
+from pkgutil import resolve_name
 
 # Values of secret settings, by service name and then by setting name.
 Secrets = Mapping[str, Mapping[str, str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """An entry in a table of commands. Its module is imported only when the command runs.
+
+    Attributes:
+        name: The command's name.
+        module: A module whose function `register(app)` adds a command or a group with this name to a Typer application.
+        summary: The command's line in `dockyard --help`.
+        subcommands: Replaces `module` for a group whose commands are in different modules.
+    """
+
+    name: str
+    module: str
+    summary: str
+    subcommands: Sequence["Command"] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,25 +30,28 @@ class Plugin:
     """A system's additions to the `dockyard` command.
 
     Assign it to the variable `plugin` of a module, and name that module in `dockyard.toml` with `plugin = "MODULE"`.
-    Every command imports the module, so import slow dependencies inside functions.
+    Every command imports that module, so a plugin refers to its code by name, in the form `"MODULE:ATTRIBUTE"`.
 
     Attributes:
         description: The first line of `dockyard --help`.
-        commands: Functions that receive the Typer application and add commands to it.
-        help_sections: Command names by heading of `dockyard --help`. A built-in heading is extended.
-        seed: Loads sample data after `dockyard up` has started the services, and must be safe to repeat. Receives the
-            platform, which has the services' `urls` and provides `auth_headers`.
-        next_steps: Receives the platform and returns what `dockyard up` prints after seeding.
-        secrets: Functions that each generate values that belong together, such as a key pair, in the form
+        commands: The commands, by heading of `dockyard --help`. A built-in heading is extended.
+        seed: Names a coroutine function that loads sample data after `dockyard up` has started the services. It
+            receives the `PlatformEndpoints`, and must be safe to repeat.
+        next_steps: Names a function that receives the `PlatformEndpoints`, and returns the text or Rich renderable
+            that `dockyard up` prints after seeding.
+        secrets: Names functions that each generate values that belong together, such as a key pair, in the form
             `{service: {setting: value}}`. `dockyard up` and `dockyard secrets create` store the first result and pass
             each value only to its service.
-        playground: Returns the system's own page of the web console.
+        playground: Names a `Playground`, the system's own page of the web console.
     """
 
     description: str = ""
-    commands: Sequence[Callable[["typer.Typer"], None]] = ()
-    help_sections: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    seed: Callable[["PlatformEndpoints"], Awaitable[object]] | None = None
-    next_steps: Callable[["PlatformEndpoints"], "RenderableType"] | None = None
-    secrets: Sequence[Callable[[], Secrets]] = ()
-    playground: Callable[[], "Playground"] | None = None
+    commands: Mapping[str, Sequence[Command]] = field(default_factory=dict)
+    seed: str = ""
+    next_steps: str = ""
+    secrets: Sequence[str] = ()
+    playground: str = ""
+
+    def generate_secrets(self) -> list[Secrets]:
+        """Call each function in `secrets`, and return the results."""
+        return [resolve_name(name)() for name in self.secrets]

@@ -11,21 +11,32 @@ The optional field `development_key` is the private key with which the CLI signs
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 import msgspec
 
+from dockyard.auth import DevelopmentIssuer
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.credentials import TokenSource
-from dockyard_cli.local.errors import HostEnvironmentError
-from dockyard_cli.local.platform import ServiceAddress
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.system import System
 
-if TYPE_CHECKING:
-    from dockyard.auth import DevelopmentIssuer
-
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceAddress:
+    """Host and ports of a service. `admin_url` is the base URL of its admin API, or empty if unknown."""
+
+    host: str
+    http_port: int
+    grpc_port: int
+    admin_url: str = ""
+
+    @property
+    def grpc_address(self) -> str:
+        return f"{self.host}:{self.grpc_port}"
 
 
 class ServiceAddressMap(dict[str, T]):
@@ -58,7 +69,7 @@ class PlatformEndpoints(Protocol):
     @property
     def has_development_key(self) -> bool: ...
     @property
-    def issuer(self) -> "DevelopmentIssuer":
+    def issuer(self) -> DevelopmentIssuer:
         """The signer of development tokens. Raises `HostEnvironmentError` if the platform has no development key."""
 
     def token(self, subject: str, *scopes: str) -> str:

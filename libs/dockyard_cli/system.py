@@ -11,15 +11,12 @@ from importlib import import_module
 from itertools import count
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
 from dockyard.errors import InvalidRequestError
 from dockyard_cli.plugins import Plugin
-
-if TYPE_CHECKING:
-    from dockyard.audit import Invariant
 
 T = TypeVar("T")
 
@@ -305,21 +302,6 @@ class System:
         if not isinstance(plugin, Plugin):
             raise SystemFileError(f"the module {self.plugin} must assign a `dockyard_cli.Plugin` to `plugin`")
         return plugin
-
-    def load_invariants(self) -> "Sequence[Invariant]":
-        """Import the system's invariants, not including the built-in ones.
-
-        Raises:
-            SystemFileError: If the module is missing or declares no invariant.
-        """
-        from dockyard.audit import Invariant
-
-        if not self.invariants:
-            return []
-        found = [value for value in vars(self.import_module(self.invariants)).values() if isinstance(value, Invariant)]
-        if not found:
-            raise SystemFileError(f"the module {self.invariants} has no function with the decorator `@invariant`")
-        return found
 
 
 def find_file(directory: Path | None = None) -> Path | None:

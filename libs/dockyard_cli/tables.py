@@ -11,7 +11,7 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from rich.table import Table as Frame
 from rich.text import Text
 
-from dockyard_cli.options_and_output import escape_unprintable
+from dockyard_cli.escaping import escape_unprintable
 
 COLUMN_GAP = 2
 INDENT = "    "

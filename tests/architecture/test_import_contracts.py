@@ -21,6 +21,7 @@ CONFIGURATION = read_configuration(str(ROOT / "pyproject.toml"))
 CONTRACT_NAMES = {contract["id"]: contract["name"] for contract in CONFIGURATION["contracts_options"]}
 SERVICES = sorted(path.parent.name for path in ROOT.glob("services/*/main.py"))
 LAYERS = ["telemetry", "runtime", "db", "http", "resilience", "cluster", "core", "messaging", "participant", "saga"]
+CLI_LAYERS = ["local", "traces", "console", "development", "commands", "cli"]
 
 # Pairs of importer and imported module. They are written by hand, so that weakening a contract fails a test.
 VIOLATIONS = {
@@ -47,6 +48,10 @@ VIOLATIONS = {
         ("dockyard.http.injected", "dockyard.grpc"),
         ("dockyard.saga.injected", "dockyard.service"),
     ],
+    "cli-layers": [
+        *((f"dockyard_cli.{lower}.injected", f"dockyard_cli.{higher}") for lower, higher in pairwise(CLI_LAYERS)),
+        ("dockyard_cli.system", "dockyard_cli.local"),
+    ],
     "pure-cores": [
         *((f"{path.parent.name}.domain", "asyncio") for path in ROOT.glob("services/*/domain.py")),
         ("dockyard.saga.state_machine", "time"),
@@ -71,6 +76,9 @@ def reports(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
             with (copy / f"{importer.replace('.', '/')}.py").open("a") as module:
                 module.write(f"import {imported}\n")
     (copy / "dockyard/unlayered.py").touch()
+    (copy / "dockyard_cli/unlayered.py").touch()
+    (copy / "dockyard_cli/local/chicken.py").write_text("import dockyard_cli.local.egg")
+    (copy / "dockyard_cli/local/egg.py").write_text("import dockyard_cli.local.chicken")
     output = subprocess.run(
         [Path(sys.executable).with_name("lint-imports"), "--no-logo", "--no-cache"],
         cwd=copy,
@@ -83,7 +91,7 @@ def reports(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     return defaultdict(lambda: f"not broken:\n{output[:2000]}", zip(sections[::2], sections[1::2], strict=True))
 
 
-@pytest.mark.parametrize("contract", CONTRACT_NAMES)
+@pytest.mark.parametrize("contract", [name for name in CONTRACT_NAMES if name != "cli-without-cycles"])
 def test_contract_reports_its_violations(contract: str, reports: dict[str, str]) -> None:
     report = reports[CONTRACT_NAMES[contract]]
     unreported = [pair for pair in VIOLATIONS[contract] if f"{pair[0]} -> {pair[1]} (l." not in report]
@@ -92,6 +100,19 @@ def test_contract_reports_its_violations(contract: str, reports: dict[str, str])
 
 def test_framework_package_without_a_layer_is_reported(reports: dict[str, str]) -> None:
     assert "dockyard.unlayered" in reports[CONTRACT_NAMES["framework-layers"]]
+
+
+def test_cli_module_without_a_layer_is_reported(reports: dict[str, str]) -> None:
+    assert "dockyard_cli.unlayered" in reports[CONTRACT_NAMES["cli-layers"]]
+
+
+def test_cycle_within_a_layer_of_the_cli_is_reported(reports: dict[str, str]) -> None:
+    assert re.search(r"\.(chicken|egg) -> \.(chicken|egg)", reports[CONTRACT_NAMES["cli-without-cycles"]])
+
+
+def test_the_cli_hides_no_import_from_the_contracts() -> None:
+    """The contracts ignore imports under `if TYPE_CHECKING`, and import-linter cannot change that per contract."""
+    assert [path for path in (ROOT / "libs/dockyard_cli").rglob("*.py") if "TYPE_CHECKING" in path.read_text()] == []
 
 
 def test_import_linter_sees_every_module() -> None:

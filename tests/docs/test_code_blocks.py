@@ -15,7 +15,7 @@ import typer
 from markdown_it import MarkdownIt
 from typer.core import TyperGroup
 
-from dockyard_cli.cli import create_app
+from dockyard_cli.cli import load_all_commands
 from tests.architecture.source_files import ROOT, modules
 from tests.examples import tutorial_checks
 
@@ -104,7 +104,7 @@ def shell_problems(script: str) -> Iterator[str]:
 
 @cache
 def command_line() -> Any:
-    return typer.main.get_command(create_app())
+    return load_all_commands()
 
 
 def test_every_code_block_is_included_or_checked() -> None:

@@ -12,13 +12,12 @@ from typing import Annotated, Any
 
 import pytest
 from fastapi import FastAPI, Header, Response
-from typer.main import get_command
 
 from dockyard import RejectedError, Service
 from dockyard.db import migrate
 from dockyard.participant.barrier import Operation
 from dockyard.testing.running_system import RunningSystem, run_system
-from dockyard_cli.cli import create_app
+from dockyard_cli.cli import load_all_commands
 from dockyard_cli.system import System
 from examples.how_to import outside_api, published_events, stored_events
 from tests.architecture.source_files import ROOT
@@ -166,7 +165,7 @@ def commands_in_guides() -> Iterator[str]:
 
 
 def test_the_commands_in_the_guides_exist_with_their_options() -> None:
-    root = get_command(create_app())
+    root = load_all_commands()
     for line in commands_in_guides():
         command: Any = root
         words = shlex.split(line)

@@ -7,6 +7,7 @@ from typing import Any, Self
 import grpc
 
 from dockyard.runtime.certificates import CertificateStore
+from dockyard.runtime.grpc_credentials import channel_credentials
 
 # The time for which a replaced channel stays open. It exceeds the duration of any call.
 OLD_CHANNEL_GRACE_SECONDS = 90.0
@@ -25,13 +26,13 @@ class ReloadingTlsChannel:
         self._open_channel, self._certificates = open_channel, certificates
         self._credentials = certificates.current()
         # Oldest first.
-        self._channels = [open_channel(certificates.for_grpc_client())]
+        self._channels = [open_channel(channel_credentials(certificates))]
 
     def _current_channel(self) -> grpc.aio.Channel:
         credentials = self._certificates.current()
         if credentials is not self._credentials:
             self._credentials = credentials
-            self._channels.append(self._open_channel(self._certificates.for_grpc_client()))
+            self._channels.append(self._open_channel(channel_credentials(self._certificates)))
             # A channel closes when its last reference is dropped.
             asyncio.get_running_loop().call_later(OLD_CHANNEL_GRACE_SECONDS, self._channels.pop, 0)
         return self._channels[-1]

@@ -9,8 +9,6 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-import grpc
-
 from dockyard.errors import StartupError
 from dockyard.telemetry.logs import get_logger
 
@@ -62,27 +60,11 @@ class CertificateStore:
         stats = [path.stat() for path in paths if path.exists()]
         return [(stat.st_mtime_ns, stat.st_ino) for stat in stats]
 
-    def for_grpc_server(self) -> grpc.ServerCredentials:
-        """Return gRPC server credentials that require a client certificate and are refreshed for each connection."""
-
-        def configuration() -> grpc.ServerCertificateConfiguration:
-            credentials = self.current()
-            return grpc.ssl_server_certificate_configuration(
-                [(credentials.key, credentials.chain)], credentials.ca_bundle
-            )
-
-        return grpc.dynamic_ssl_server_credentials(configuration(), configuration, require_client_authentication=True)
-
     def for_http_server(self) -> ssl.SSLContext:
         """Return an asyncio server's SSL context that requires a client certificate and follows renewals."""
         context = _ReloadingSslContext(ssl.PROTOCOL_TLS_SERVER)
         context.certificates = self
         return context
-
-    def for_grpc_client(self) -> grpc.ChannelCredentials:
-        """Return gRPC channel credentials with the current client certificate. They do not follow renewals."""
-        credentials = self.current()
-        return grpc.ssl_channel_credentials(credentials.ca_bundle, credentials.key, credentials.chain)
 
     def for_http_client(self) -> ssl.SSLContext:
         """Return an HTTP client's SSL context that presents this process's certificate.

@@ -13,6 +13,7 @@ import grpc
 
 from dockyard.errors import StartupError
 from dockyard.runtime.certificates import CertificateStore
+from dockyard.runtime.grpc_credentials import server_credentials
 
 # The length of the accept queue. Linux caps it at `net.core.somaxconn`, which defaults to this value.
 HTTP_BACKLOG = 4096
@@ -89,7 +90,7 @@ def bind_grpc(server: grpc.aio.Server, host: str, port: int, certificates: Certi
         if certificates is None:
             bound = server.add_insecure_port(address)
         else:
-            bound = server.add_secure_port(address, certificates.for_grpc_server())
+            bound = server.add_secure_port(address, server_credentials(certificates))
     except RuntimeError:
         bound = 0
     if bound == 0:

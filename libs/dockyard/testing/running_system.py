@@ -15,6 +15,7 @@ from dockyard.auth.identity import OPERATOR
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.service.failpoint_api import FAILPOINT_PATH
 from dockyard.testing.retrying_transport import RetryingTransport
+from dockyard_cli.invariants import load_invariants
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
@@ -130,7 +131,7 @@ class RunningSystem:
             allow_warnings: Accept parked sagas, dead letters and forced operator actions. The report lists them.
         """
         __tracebackhide__ = True
-        invariants = self._description.load_invariants()
+        invariants = load_invariants(self._description)
         report = asyncio.run(audit(self.platform.database_urls, invariants, settle_seconds=TIMEOUT_SECONDS))
         problems = [f"{item.rule}: {' '.join(item.ids)}: {item.message}" for item in report.violations]
         problems += [f"still in flight: {work}: {count}" for work, count in report.in_flight.items()]

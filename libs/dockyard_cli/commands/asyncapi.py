@@ -4,6 +4,7 @@ import json
 
 import typer
 
+from dockyard_cli.asyncapi.document import describe_system
 from dockyard_cli.options_and_output import JsonOption, print_line
 from dockyard_cli.system import System
 
@@ -18,6 +19,4 @@ def asyncapi(as_json: JsonOption = False) -> None:
     The document has the schema of each event, and the services that publish and consume it. It is generated from the
     services' code, so no platform needs to be running. The output is indented JSON, or one line with `--json`.
     """
-    from dockyard_cli.asyncapi.document import describe_system
-
     print_line(json.dumps(describe_system(System.find()), indent=None if as_json else 2))

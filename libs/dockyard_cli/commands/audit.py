@@ -1,12 +1,17 @@
 """The `dockyard audit` command, which checks a system's invariants against its databases."""
 
+import asyncio
 import sys
 from collections import Counter
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+from rich.console import Group, RenderableType
 
+from dockyard.audit import AuditReport
+from dockyard.audit import audit as run_audit
 from dockyard_cli.api_client import find_platform
+from dockyard_cli.invariants import load_invariants
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -15,12 +20,9 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
+from dockyard_cli.remote_deployment import audit_database_urls
 from dockyard_cli.system import System
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard.audit import AuditReport
+from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
 # Maximum findings in text output. --json includes all of them.
 DISPLAY_ROWS_MAX = 50
@@ -42,23 +44,18 @@ def audit(
     Checks the invariants that dockyard.toml names, and that no saga, hold or prepared transaction is stuck. Warns about
     parked sagas, dead letters and forced operator actions.
     """
-    import asyncio
-
-    from dockyard.audit import audit as run_audit
-    from dockyard_cli.remote_deployment import audit_database_urls
-
-    urls, invariants = audit_database_urls(find_platform(home)), System.find().load_invariants()
+    urls, invariants = audit_database_urls(find_platform(home)), load_invariants(System.find())
     report = asyncio.run(run_audit(urls, invariants, settle_seconds=settle_seconds, on_progress=print_stderr))
     print_result(_to_dict(report), as_json, lambda: _render(report))
     if report.violations:
         sys.exit(EXIT_FAILED)
 
 
-def _label_names(report: "AuditReport") -> list[str]:
+def _label_names(report: AuditReport) -> list[str]:
     return [*dict.fromkeys(name for violation in report.violations for name in violation.labels)]
 
 
-def _to_dict(report: "AuditReport") -> dict[str, Any]:
+def _to_dict(report: AuditReport) -> dict[str, Any]:
     by_label = {
         f"violations_by_{name}": dict(Counter(item.labels.get(name, "") for item in report.violations).most_common())
         for name in _label_names(report)
@@ -75,11 +72,7 @@ def _to_dict(report: "AuditReport") -> dict[str, Any]:
     }
 
 
-def _render(report: "AuditReport") -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli.tables import PlainTextLine, ResponsiveTable
-
+def _render(report: AuditReport) -> RenderableType:
     counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in report.counts.items())
     parts: list[RenderableType] = [PlainTextLine(f"checked {counts}")]
     if not report.settled:

@@ -3,17 +3,20 @@
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
+import grpc
 import typer
+from rich.console import Group, RenderableType
 
+from dockyard.runtime.grpc_credentials import channel_credentials
+from dockyard.runtime.outbound_proxy import GRPC_NO_PROXY
 from dockyard_cli.api_client import ScopesOption, find_platform, find_platform_at
 from dockyard_cli.client_tls import load_client_certificates
 from dockyard_cli.credentials import TOKEN_ENV, bearer_headers, environment_token
+from dockyard_cli.grpc_reflection_client import ReflectionClient
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_result
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
+from dockyard_cli.tables import PlainTextLine
 
 
 def register(app: typer.Typer) -> None:
@@ -36,17 +39,12 @@ def call(
     Uses server reflection to discover the message types, and prints the response as JSON. Sends the token in
     DOCKYARD_TOKEN if that is set. Otherwise a service of the platform in --home gets a development token.
     """
-    import grpc
-
-    from dockyard.runtime.outbound_proxy import GRPC_NO_PROXY
-    from dockyard_cli.grpc_reflection_client import ReflectionClient
-
     if address.isidentifier():
         address = _find_address(home, address)
     token = _choose_token(home, address, user, scopes or []) if method else ""
     certificates = load_client_certificates()
     with (
-        grpc.secure_channel(address, certificates.for_grpc_client(), [GRPC_NO_PROXY])
+        grpc.secure_channel(address, channel_credentials(certificates), [GRPC_NO_PROXY])
         if certificates
         else grpc.insecure_channel(address, [GRPC_NO_PROXY])
     ) as channel:
@@ -86,9 +84,5 @@ def _choose_token(home: Path, address: str, user: str, scopes: Sequence[str]) ->
     return platform.token(user, *scopes) if platform and (is_requested or platform.has_development_key) else ""
 
 
-def _render_lines(lines: Sequence[str]) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli.tables import PlainTextLine
-
+def _render_lines(lines: Sequence[str]) -> RenderableType:
     return Group(*map(PlainTextLine, lines))

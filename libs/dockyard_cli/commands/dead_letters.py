@@ -2,12 +2,15 @@
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
+from rich.console import Group, RenderableType
 
-from dockyard_cli.admin_api import OPERATOR, AdminApi, find_admin_apis, query_services
+from dockyard.auth import OPERATOR
+from dockyard.errors import InvalidRequestError
+from dockyard_cli.admin_api import AdminApi, find_admin_apis, query_services
 from dockyard_cli.api_client import find_platform
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
@@ -17,11 +20,7 @@ from dockyard_cli.options_and_output import (
     format_timestamp,
     print_result,
 )
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard_cli.tables import ResponsiveTable
+from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
 ServiceArgument = Annotated[str, typer.Argument(help="Name of the consuming service.")]
 IdArgument = Annotated[str, typer.Argument(help="Message id, as shown by `dockyard dead-letters list`.")]
@@ -98,28 +97,20 @@ def _apply_action(
 
 
 def _admin_api(home: Path, service: str) -> AdminApi:
-    from dockyard.errors import InvalidRequestError
-
     platform = find_platform(home)
     if service not in platform.addresses:
         raise InvalidRequestError(f"unknown service {service}: choose one of {', '.join(platform.addresses)}")
     return AdminApi(platform.admin_urls[service], platform.auth_headers("", OPERATOR))
 
 
-def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli.tables import PlainTextLine
-
+def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> RenderableType:
     return Group(
         _messages_table(messages),
         *(PlainTextLine(f"{service} is not responding: see `dockyard status`", "yellow") for service in unreachable),
     )
 
 
-def _messages_table(messages: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
-
+def _messages_table(messages: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("service", "id", "ordering key", "event", "state", "age", "error")
     for message in messages:
         event, age = message["type"].rpartition(".")[2], f"{message['age_seconds']:.0f} s"
@@ -135,9 +126,7 @@ def _messages_table(messages: list[dict[str, Any]]) -> "ResponsiveTable":
     return table
 
 
-def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
-
+def _actions_table(entries: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("time", "action", "id", "ordering key", "operator", "reason", "evidence")
     for action in entries:
         cells = (

@@ -1,13 +1,18 @@
 """The commands that prepare a deployment: `dockyard deploy generate`, `secrets create` and `databases create`."""
 
+import asyncio
 from pathlib import Path
 from typing import Annotated
 
 import typer
+from rich.console import Group
 
 from dockyard.runtime.url_validation import is_host_port
+from dockyard_cli.deployment import apply_changes, find_changes
+from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result
 from dockyard_cli.system import System
+from dockyard_cli.tables import PlainTextLine
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
 
@@ -40,11 +45,6 @@ def generate_files(
     Run it after you change dockyard.toml, and commit the result. It writes and removes only files that are marked as
     generated.
     """
-    from rich.console import Group
-
-    from dockyard_cli.deployment import apply_changes, find_changes
-    from dockyard_cli.tables import PlainTextLine
-
     system = System.find()
     changes = find_changes(system)
     if not check:
@@ -80,8 +80,6 @@ def create_secrets(
 
     Existing secrets are kept, except that --tls replaces the TLS certificates.
     """
-    from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-
     secrets = SecretsDirectory(directory, System.find())
     paths = (
         *secrets.generate(PostgresAndRedisAddresses(postgres, redis)),
@@ -100,9 +98,5 @@ def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) 
     Their names and passwords come from the secrets directory. Also sets up the audit's read-only role, and checks that
     every login works.
     """
-    import asyncio
-
-    from dockyard_cli.deployment_secrets import SecretsDirectory
-
     ready = sorted(asyncio.run(SecretsDirectory(directory, System.find()).create_databases()))
     print_result({"ready": ready}, as_json, lambda: f"databases are ready for {', '.join(ready)}")

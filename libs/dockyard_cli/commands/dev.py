@@ -7,13 +7,14 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from dockyard.errors import InvalidRequestError, UnavailableError
+from dockyard.runtime.clock import SystemClock
 from dockyard_cli.api_client import find_platform
-from dockyard_cli.commands.platform import (
+from dockyard_cli.commands.up import (
     PortOffsetOption,
     SeedOption,
     SettingsOption,
@@ -21,12 +22,14 @@ from dockyard_cli.commands.platform import (
     parse_settings,
     services_with_issuer,
 )
+from dockyard_cli.development.output import MergedOutput
+from dockyard_cli.development.session import DevelopmentSession
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.service_config import process_environ
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result, print_stderr
 from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System
-
-if TYPE_CHECKING:
-    from dockyard_cli.local.options import PlatformOptions
 
 # How long a service may stay at a breakpoint.
 BREAKPOINT_SECONDS = 3600
@@ -59,11 +62,6 @@ def dev(
     error and waits for the next save. Runs until you press Ctrl-C or run `dockyard down`. With --json, prints one JSON
     object per log line.
     """
-    from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.development.output import MergedOutput
-    from dockyard_cli.development.session import DevelopmentSession
-    from dockyard_cli.local.platform import LocalPlatform
-
     platform = LocalPlatform.open(home)
     output = MergedOutput(platform.home, SystemClock(), as_json=as_json)
     # SIGHUP means that the terminal was closed.
@@ -78,9 +76,7 @@ def dev(
             system = DevelopmentSession(platform, options, output, load).run()
 
 
-def _build_options(system: System, excepted: Sequence[str], settings: list[str]) -> "PlatformOptions":
-    from dockyard_cli.local.options import PlatformOptions
-
+def _build_options(system: System, excepted: Sequence[str], settings: list[str]) -> PlatformOptions:
     _check_services(excepted, system)
     options = replace(
         PlatformOptions.from_environ(system=system),
@@ -117,9 +113,6 @@ def env(
     First run `dockyard dev --except SERVICE`. By default, prints shell commands for `eval`. The output contains the
     service's local passwords, and stays valid across restarts until dockyard.toml or the ports change.
     """
-    from dockyard_cli.local.platform import LocalPlatform
-    from dockyard_cli.local.service_config import process_environ
-
     if dotenv and as_json:
         raise typer.BadParameter("pass only one of --dotenv and --json")
     platform = find_platform(home)

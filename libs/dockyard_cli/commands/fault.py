@@ -1,11 +1,16 @@
 """The `dockyard fault` command, which kills, freezes or slows a service of a local instance."""
 
+import asyncio
 import signal
 from typing import Annotated, Literal
 
 import typer
 
+from dockyard.errors import InvalidRequestError
+from dockyard.runtime.clock import SystemClock
 from dockyard_cli.api_client import find_platform
+from dockyard_cli.local.faults import Fault, find_service_process, inject
+from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_result, print_stderr
 
 
@@ -25,13 +30,6 @@ def fault(
     A killed process is restarted. A frozen one is suspended, and a slow one runs for a tenth of the time. Both resume
     after --seconds, or when you press Ctrl-C.
     """
-    import asyncio
-
-    from dockyard.errors import InvalidRequestError
-    from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.local.faults import Fault, find_service_process, inject
-    from dockyard_cli.local.platform import LocalPlatform
-
     platform = find_platform(home)
     if not isinstance(platform, LocalPlatform):
         raise InvalidRequestError("faults need a local instance: use `docker compose kill` or `kubectl delete pod`")

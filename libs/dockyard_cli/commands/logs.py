@@ -2,19 +2,15 @@
 
 import re
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
+from dockyard.errors import InvalidRequestError
+from dockyard_cli.local import logfiles
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from dockyard_cli.options_and_output import (
-    HomeOption,
-    JsonOption,
-    escape_unprintable,
-    escape_unprintable_json,
-    print_line,
-    print_stderr,
-)
+from dockyard_cli.local.service_config import service_name
+from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_stderr
 
 # Ids have the form PREFIX_VALUE.
 ID_PATTERN = re.compile(r"[a-z]+_\w")
@@ -43,8 +39,6 @@ def logs(
 
     With --json, prints one JSON object per log line.
     """
-    from dockyard_cli.local import logfiles
-
     log_file = PlatformHomeDirectory(home).log
     ids = [arg for arg in which or [] if ID_PATTERN.match(arg) and not log_file(arg).exists()]
     if len(ids) > 1:
@@ -58,7 +52,7 @@ def logs(
 
     def emit(name: str, line: str) -> None:
         if not ids or ids[0] in line:
-            print_line(format_log_line(line, as_json, name if len(paths) > 1 else ""))
+            print_line(logfiles.format_log_line(line, as_json, name if len(paths) > 1 else ""))
 
     if ids and not entries and not follow:
         print_stderr(f"no log mentions {ids[0]}: see its timeline with `dockyard tx show {ids[0]}`")
@@ -76,9 +70,6 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
     Raises:
         InvalidRequestError: If there are no logs, or a name has no log file.
     """
-    from dockyard.errors import InvalidRequestError
-    from dockyard_cli.local.service_config import service_name
-
     available = {path.stem: path for path in sorted(PlatformHomeDirectory(home).logs.glob("*.log"))}
     if not available:
         raise InvalidRequestError(
@@ -92,27 +83,3 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
             )
     selected = {*names} or {name for name in available if service_name(name) not in SERVER_LOGS}
     return {name: path for name, path in available.items() if selected & {name, service_name(name)}}
-
-
-def format_log_line(line: str, as_json: bool, log: str = "") -> str:
-    """Format a log line as text (`12:00:01.123 INFO message saga_id=…`) or as one JSON object.
-
-    Lines that are not JSON, such as those of PostgreSQL, are accepted too. `log` labels the line with its source when
-    several logs are shown together.
-    """
-    import msgspec
-
-    try:
-        fields = msgspec.json.decode(line, type=dict[str, Any])
-    except msgspec.MsgspecError:
-        service_field = {"service": log} if log else {}
-        if as_json:
-            return escape_unprintable_json(msgspec.json.encode({**service_field, "message": line}).decode())
-        return escape_unprintable(f"{log}: {line}" if log else line)
-    if as_json:
-        return escape_unprintable_json(line)
-    timestamp, level, message = (str(fields.pop(name, "")) for name in ("ts", "level", "message"))
-    exception = str(fields.pop("exception", ""))
-    rest = [f"{name}={value}" for name, value in fields.items() if name not in ("service", "logger")]
-    head = " ".join(filter(None, (timestamp[11:23], log, level, message, *rest)))
-    return "\n".join(map(escape_unprintable, (head, *exception.splitlines())))

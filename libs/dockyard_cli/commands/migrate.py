@@ -7,6 +7,8 @@ from typing import Annotated
 
 import typer
 
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.temp_platform import temporary_platform
 from dockyard_cli.options_and_output import JsonOption, exit_codes_help, print_result, print_stderr
 from dockyard_cli.system import System
 
@@ -28,9 +30,6 @@ def new(
     If the models have not changed, the migration is empty, and you can write a data migration into it.
     `dockyard up` and `dockyard restart` apply it, and a running `dockyard dev` does so at once.
     """
-    from dockyard_cli.local.options import PlatformOptions
-    from dockyard_cli.local.temp_platform import temporary_platform
-
     system = System.find()
     if service not in system.services:
         raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")

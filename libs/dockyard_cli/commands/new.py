@@ -4,15 +4,17 @@ import os
 import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from dockyard_cli.options_and_output import JsonOption, escape_unprintable, print_line, print_result
+from dockyard_cli.escaping import escape_unprintable
+from dockyard_cli.generator.framework import Framework, vendor_framework
+from dockyard_cli.generator.project import create_project
+from dockyard_cli.generator.saga_step import SagaStepEdit, describe_step
+from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
+from dockyard_cli.options_and_output import JsonOption, print_line, print_result
 from dockyard_cli.system import System, SystemFileError, describe_missing_file, find_file
-
-if TYPE_CHECKING:
-    from dockyard_cli.generator.saga_step import SagaStepEdit
 
 
 def register(app: typer.Typer) -> None:
@@ -37,9 +39,6 @@ def project(
 
     The project gets a copy of this version of the framework, as a wheel. Its README says how to run it.
     """
-    from dockyard_cli.generator.framework import Framework
-    from dockyard_cli.generator.project import create_project
-
     files = create_project(directory, Framework.parse(framework) if framework else Framework.vendored())
     lines = [
         f"created {len(files)} files in {directory}",
@@ -68,9 +67,6 @@ def service(
     Writes its models, handlers, routes, first migration and tests, adds it to dockyard.toml, and regenerates the
     deployment files. For a participant, it prints the step to add to the coordinator's saga.
     """
-    from dockyard_cli.generator.saga_step import describe_step
-    from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
-
     if coordinator and (participant or called_by):
         raise typer.BadParameter("--coordinator cannot be combined with --participant or --called-by")
     file = find_file()
@@ -85,7 +81,7 @@ def service(
     _print_lines(result, as_json, lines)
 
 
-def _describe_next_steps(name: str, caller: str, step: "SagaStepEdit | None") -> Iterator[str]:
+def _describe_next_steps(name: str, caller: str, step: SagaStepEdit | None) -> Iterator[str]:
     if step is None:
         yield f"To give its saga a participant, run `dockyard new service NAME --called-by {name}`."
     else:
@@ -104,8 +100,6 @@ def vendor(as_json: JsonOption = False) -> None:
     Run the command of the newer Dockyard in the project's directory. It replaces the wheel and the pinned versions in
     vendor/, and the lines of the requirements files that refer to the framework. It changes none of your code.
     """
-    from dockyard_cli.generator.framework import vendor_framework
-
     wheel = vendor_framework(Path(System.find().root))
     message = f"wrote {os.path.relpath(wheel)}: run `make check test` to install and test it"
     print_result({"wheel": str(wheel)}, as_json, lambda: message)

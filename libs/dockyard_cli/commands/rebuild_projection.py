@@ -8,8 +8,10 @@ from urllib.parse import quote
 import typer
 
 from dockyard.errors import InvalidRequestError, UnavailableError
+from dockyard.runtime.clock import SystemClock
 from dockyard_cli.admin_api import AdminApi, admin_api_at, discover_services
 from dockyard_cli.api_client import AdminUrlOption, ApiResponseError, IdempotencyKeyOption, idempotency_header
+from dockyard_cli.local.polling import pause
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 
 PROJECTIONS_PATH = "/v1/projections"
@@ -37,8 +39,6 @@ def rebuild_projection(
 
     Queries use the old read model until the new one is complete. If the command is interrupted, run it again to resume.
     """
-    from dockyard.runtime.clock import SystemClock
-
     api, name = _find_projection(home, url, name)
     clock, started_at = SystemClock(), SystemClock().monotonic()
     for progress in _poll_rebuild(api, name, idempotency_header(key)):
@@ -70,9 +70,6 @@ def _poll_rebuild(api: AdminApi, name: str, header: Mapping[str, str]) -> Iterat
 
     After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
     """
-    from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.local.polling import pause
-
     clock = SystemClock()
     deadline, is_done = clock.monotonic(), False
     while not is_done:

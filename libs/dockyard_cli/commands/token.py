@@ -4,11 +4,9 @@ from typing import Annotated
 
 import typer
 
+from dockyard.auth.development import LIFETIME_SECONDS
 from dockyard_cli.api_client import ScopesOption, find_platform
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result
-
-# A copy of dockyard.auth.development.LIFETIME_SECONDS, so that every command need not import that module.
-LIFETIME_SECONDS = 8 * 3600
 
 
 def register(app: typer.Typer) -> None:

@@ -1,18 +1,25 @@
 """The `dockyard trace` command, which prints a transaction's OpenTelemetry trace as a waterfall."""
 
 import re
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+from rich.console import Group, RenderableType
 
+from dockyard.errors import NotFoundError
+from dockyard.runtime.clock import SystemClock
 from dockyard_cli.coordinators import find_coordinators, find_owner, transaction_path
-from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard_cli.traces.trace_tree import TraceTree
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.process_specs import traces_endpoint
+from dockyard_cli.local.state import load
+from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, format_timestamp, print_result
+from dockyard_cli.tables import PlainTextLine
+from dockyard_cli.traces.store import SpanStore
+from dockyard_cli.traces.trace_tree import TraceTree, find_traces, load_trace
+from dockyard_cli.traces.waterfall import NS_PER_MS, WaterfallChart
 
 # Services export a span within half a second of its end, so a trace with no new span for this long is complete.
 QUIET_PERIOD_SECONDS = 1.0
@@ -38,8 +45,6 @@ def trace(
     A local platform traces every request that its caller has not excluded from sampling. If spans are exported to your
     own collector, this prints the trace id to look up there.
     """
-    from dockyard.errors import NotFoundError
-
     which = which.lower() if TRACE_ID_PATTERN.fullmatch(which.lower()) else which
     collector = _external_collector(home)
     if collector:
@@ -62,10 +67,6 @@ def trace(
 
 def _external_collector(home: Path) -> str:
     """Return the trace collector that the platform exports spans to, or "" if spans are stored locally."""
-    from dockyard_cli.local.platform_home import PlatformHomeDirectory
-    from dockyard_cli.local.process_specs import traces_endpoint
-    from dockyard_cli.local.state import load
-
     if home.is_file():
         return "the collector of this deployment"
     state = load(PlatformHomeDirectory(home))
@@ -77,14 +78,8 @@ def _fetch_trace_id(home: Path, transaction_id: str) -> str:
     return str(api.get(f"{path}/timeline")["trace_id"])
 
 
-def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":
+def _wait_for_traces(home: Path, target_id: str) -> list[TraceTree]:
     """Poll the span store for the traces of a transaction or trace id until they are complete, or time runs out."""
-    from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.local.platform_home import PlatformHomeDirectory
-    from dockyard_cli.local.polling import wait_until
-    from dockyard_cli.traces.store import SpanStore
-    from dockyard_cli.traces.trace_tree import find_traces, load_trace
-
     store, clock = SpanStore(PlatformHomeDirectory(home).traces), SystemClock()
     traces: list[TraceTree] = []
 
@@ -100,9 +95,7 @@ def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":
     return traces
 
 
-def _trace_to_dict(item: "TraceTree") -> dict[str, Any]:
-    from dockyard_cli.traces.waterfall import NS_PER_MS
-
+def _trace_to_dict(item: TraceTree) -> dict[str, Any]:
     return {
         "trace_id": item.trace_id,
         "started_at": _format_start(item),
@@ -127,19 +120,11 @@ def _trace_to_dict(item: "TraceTree") -> dict[str, Any]:
     }
 
 
-def _format_start(item: "TraceTree") -> str:
-    from datetime import UTC, datetime
-
+def _format_start(item: TraceTree) -> str:
     return datetime.fromtimestamp(item.start_ns / 1e9, UTC).isoformat(timespec="milliseconds")
 
 
-def _render(traces: "list[TraceTree]") -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli.options_and_output import format_timestamp
-    from dockyard_cli.tables import PlainTextLine
-    from dockyard_cli.traces.waterfall import NS_PER_MS, WaterfallChart
-
+def _render(traces: list[TraceTree]) -> RenderableType:
     parts: list[RenderableType] = []
     for item in traces:
         duration_ms = (item.end_ns - item.start_ns) / NS_PER_MS

@@ -1,11 +1,14 @@
 """The `dockyard tx` commands, which let an operator inspect and resolve unfinished distributed transactions."""
 
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+from rich.console import Group, RenderableType
 
+from dockyard.runtime.clock import SystemClock
 from dockyard_cli.admin_api import AdminApi
 from dockyard_cli.api_client import (
     IDEMPOTENCY_KEY_HEADER,
@@ -26,12 +29,8 @@ from dockyard_cli.coordinators import (
     transaction_path,
 )
 from dockyard_cli.options_and_output import HomeOption, JsonOption, format_timestamp, print_result
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard_cli.tables import ResponsiveTable
-
+from dockyard_cli.tables import ResponsiveTable, render_page
+from dockyard_cli.timelines import render_timeline
 
 IdArgument = Annotated[str, typer.Argument(help="Transaction id, as shown by `dockyard tx list`.")]
 OptionalIdArgument = Annotated[str, typer.Argument(help="Transaction id. Omit it to select transactions with --where.")]
@@ -67,8 +66,6 @@ def list_transactions(  # (one parameter per CLI option)
 
     Asks every service that is a coordinator.
     """
-    from dockyard_cli.tables import render_page
-
     query = {"state": state, "kind": kind, "newest_first": str(newest), "page_size": str(limit), "page_token": after}
     page = fetch_page(find_coordinators(home, url), TRANSACTIONS_PATH, "transactions", query)
     rows, nothing = (
@@ -100,11 +97,7 @@ def events(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "
     print_result(history, as_json, lambda: _events_table(history["versions"]))
 
 
-def _events_table(versions: list[dict[str, Any]]) -> "ResponsiveTable":
-    import json
-
-    from dockyard_cli.tables import ResponsiveTable
-
+def _events_table(versions: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("version", "recorded", "event", "changed state")
     for version, changed in zip(versions, list_changes(versions), strict=True):
         changes = ", ".join(f"{name}: {json.dumps(version['state'][name], ensure_ascii=False)}" for name in changed)
@@ -209,8 +202,6 @@ def actions(
 
     The actions are retry, skip, compensate and close. Rejected attempts are listed too.
     """
-    from dockyard_cli.tables import render_page
-
     query = {"transaction": transaction_id, "page_size": str(limit), "page_token": after}
     page = fetch_page(find_coordinators(home, url), f"{TRANSACTIONS_PATH}/actions", "actions", query)
     print_result(page, as_json, lambda: render_page(_actions_table(page["actions"]), page))
@@ -252,9 +243,7 @@ def _apply_action(
     print_result(response, as_json, lambda: _render_transaction(response["transaction"], [response["action"]]))
 
 
-def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
-
+def _transactions_table(transactions: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("transaction", "kind", "status", "idle", "reason or next step", "skippable steps")
     for tx in transactions:
         idle, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
@@ -266,9 +255,7 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable"
     return table
 
 
-def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli.tables import ResponsiveTable
-
+def _actions_table(entries: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable(
         "time", "transaction", "action", "operator", "reason", "evidence", "service records", "outcome"
     )
@@ -281,12 +268,7 @@ def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
 
 def _render_transaction(
     transaction: dict[str, Any], entries: list[dict[str, Any]], timeline: dict[str, Any] | None = None
-) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard.runtime.clock import SystemClock
-    from dockyard_cli.timelines import render_timeline
-
+) -> RenderableType:
     parts: list[RenderableType] = [_transactions_table([transaction])]
     if timeline is not None:
         parts += ["", render_timeline(timeline, transaction["transaction_id"], timeline["kind"], SystemClock().now())]

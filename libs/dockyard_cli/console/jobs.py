@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 from dockyard.errors import DockyardError
 from dockyard.telemetry.logs import get_logger
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 
 log = get_logger(__name__)
 

@@ -2,7 +2,7 @@
 
 from urllib.parse import urlencode
 
-from dockyard_cli.admin_api import OPERATOR
+from dockyard.auth import OPERATOR
 from dockyard_cli.credentials import os_user_name
 from dockyard_cli.remote_deployment import PlatformEndpoints
 

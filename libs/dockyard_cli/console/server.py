@@ -5,6 +5,7 @@ import signal
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
+from pkgutil import resolve_name
 
 import httpx
 
@@ -59,8 +60,8 @@ async def open_console(system: System, home: Path, settings: ConsoleSettings, jo
     development = platform if platform and platform.has_development_key and not settings.auth_issuer else None
     if development:
         settings = settings.model_copy(update={"auth_development_key": development.issuer.public_key})
-    create_playground = system.load_plugin().playground if development else None
-    playground = create_playground() if create_playground else None
+    playground_name = system.load_plugin().playground if development else ""
+    playground = resolve_name(playground_name) if playground_name else None
     faults: dict[str, str] = {}
     replicas = _create_finder(system, platform, settings, faults, clock)
     async with (

@@ -8,11 +8,11 @@ from fastapi import APIRouter, Response
 
 from dockyard.auth.identity import OPERATOR_EVENTS
 from dockyard_cli.api_client import ApiResponseError
-from dockyard_cli.commands.logs import format_log_line
 from dockyard_cli.console.admin_client import Responses, status_of
 from dockyard_cli.console.context import ConsoleRequest, SignedInRequest
 from dockyard_cli.coordinators import TRANSACTIONS_PATH, aggregate_path, list_changes
 from dockyard_cli.local import logfiles
+from dockyard_cli.local.logfiles import format_log_line
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.process_specs import traces_endpoint
 from dockyard_cli.traces.store import SpanStore

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from dockyard_cli.deployment import render
-from dockyard_cli.local.errors import translate_write_errors
+from dockyard_cli.errors import translate_write_errors
 from dockyard_cli.system import FILE_NAME, System, SystemFileError
 
 # The new text of each file. None removes the file.

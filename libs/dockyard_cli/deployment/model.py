@@ -154,7 +154,7 @@ class Deployment:
         """
         specs = sorted(system.services.values(), key=lambda spec: spec.http_port)
         _check_deployable(system)
-        secrets = [generate() for generate in system.load_plugin().secrets]
+        secrets = system.load_plugin().generate_secrets()
         host_ports = {port for spec in specs for port in spec.public_ports}
         services = [
             DeployedService(

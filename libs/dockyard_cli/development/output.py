@@ -8,8 +8,7 @@ from rich.console import Console
 from rich.text import Text
 
 from dockyard.runtime.clock import Clock
-from dockyard_cli.commands.logs import format_log_line
-from dockyard_cli.local.logfiles import LogFollower, merge_by_time
+from dockyard_cli.local.logfiles import LogFollower, format_log_line, merge_by_time
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.options_and_output import print_line
 

@@ -43,8 +43,8 @@ def _main(home_path: str, name: str) -> int:
 
     from dockyard.service import serve
     from dockyard_cli.local import state
-    from dockyard_cli.local.migrate import migrate_or_exit
     from dockyard_cli.local.platform_home import PlatformHomeDirectory
+    from dockyard_cli.local.run_migrations import migrate_or_exit
 
     home = PlatformHomeDirectory(Path(home_path))
     current = state.load(home)

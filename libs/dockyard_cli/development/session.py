@@ -17,12 +17,12 @@ from dockyard.errors import DockyardError
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.development.changes import delete_bytecode, files_used_by, list_migrations, watch_files
 from dockyard_cli.development.output import MergedOutput
-from dockyard_cli.local.detached_supervisor import SupervisorArgs, launch_supervisor
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.migrate import migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.state import RecordedProcessState
+from dockyard_cli.local.supervisor_launcher import SupervisorArgs, launch_supervisor
 from dockyard_cli.system import FILE_NAME, HOST, System, SystemFileError
 
 READS_BEFORE_ERROR = 2

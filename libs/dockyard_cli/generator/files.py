@@ -9,7 +9,7 @@ from pathlib import Path
 import jinja2
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.local.errors import translate_write_errors
+from dockyard_cli.errors import translate_write_errors
 
 
 class GeneratorError(InvalidRequestError):

@@ -8,8 +8,8 @@ import tempfile
 from importlib.util import find_spec
 from pathlib import Path
 
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import write_files
-from dockyard_cli.local.errors import HostEnvironmentError
 
 OUTPUTS = ("--python_out=.", "--grpc_python_out=.", "--mypy_out=quiet:.", "--mypy_grpc_out=quiet:.")
 

@@ -9,7 +9,7 @@ import asyncpg
 
 from dockyard.db.postgres import CONNECT_ERRORS, connect, describe_connect_error
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 
 VERSION_MIN = 140_000
 # Connection errors that mean that the database or its role is not set up yet.

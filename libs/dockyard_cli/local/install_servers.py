@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import uv_pip
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.os_user import find_blocking_directory, server_user
 from dockyard_cli.local.postgres import find_binaries
 from dockyard_cli.local.redis import find_redis

@@ -1,4 +1,4 @@
-"""Rotation, searching and tailing of a local instance's log files."""
+"""Rotation, searching, tailing and formatting of a local instance's log files."""
 
 import io
 import os
@@ -6,7 +6,11 @@ import re
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
+import msgspec
+
+from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
 from dockyard_cli.local.polling import pause
 
 # Rotation threshold. Each process has at most two files: the current log and one backup.
@@ -101,3 +105,25 @@ def follow(followers: Mapping[str, LogFollower], write: Callable[[str, str], obj
             for line in follower.read_new_lines():
                 write(name, line)
         pause()
+
+
+def format_log_line(line: str, as_json: bool, log: str = "") -> str:
+    """Format a log line as text (`12:00:01.123 INFO message saga_id=…`) or as one JSON object.
+
+    Lines that are not JSON, such as those of PostgreSQL, are accepted too. `log` labels the line with its source when
+    several logs are shown together.
+    """
+    try:
+        fields = msgspec.json.decode(line, type=dict[str, Any])
+    except msgspec.MsgspecError:
+        service_field = {"service": log} if log else {}
+        if as_json:
+            return escape_unprintable_json(msgspec.json.encode({**service_field, "message": line}).decode())
+        return escape_unprintable(f"{log}: {line}" if log else line)
+    if as_json:
+        return escape_unprintable_json(line)
+    timestamp, level, message = (str(fields.pop(name, "")) for name in ("ts", "level", "message"))
+    exception = str(fields.pop("exception", ""))
+    rest = [f"{name}={value}" for name, value in fields.items() if name not in ("service", "logger")]
+    head = " ".join(filter(None, (timestamp[11:23], log, level, message, *rest)))
+    return "\n".join(map(escape_unprintable, (head, *exception.splitlines())))

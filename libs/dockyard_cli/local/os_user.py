@@ -5,7 +5,7 @@ import stat
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 
 # The overflow uid and gid of Linux. No account has to exist, because the kernel only needs the number.
 NOBODY_ID = 65534

@@ -14,9 +14,9 @@ from typing import Any
 import httpx
 
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.options import ClusterNodePorts, HighAvailability
 from dockyard_cli.local.os_user import chown, find_blocking_directory, server_user
 from dockyard_cli.local.platform_home import PlatformHomeDirectory

@@ -15,7 +15,6 @@ import signal
 import subprocess
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from dockyard.errors import NotFoundError, UnavailableError
@@ -23,9 +22,8 @@ from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.credentials import TokenSource, bearer_headers
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import control_requests, orphans, patroni, state
-from dockyard_cli.local.detached_supervisor import SupervisorArgs, launch_supervisor
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import wait_until
@@ -36,6 +34,8 @@ from dockyard_cli.local.service_config import (
     with_replicas,
 )
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
+from dockyard_cli.local.supervisor_launcher import SupervisorArgs, launch_supervisor
+from dockyard_cli.remote_deployment import ServiceAddress
 from dockyard_cli.system import HOST, ServiceSpec, System
 
 # Covers all shutdown stages: the services, group by group, and then the servers.
@@ -51,20 +51,6 @@ def _ignore(_: str) -> None:
 
 def _list_calls(system: System) -> list[tuple[str, frozenset[str]]]:
     return [(name, frozenset((*service.peers, *service.http_peers))) for name, service in system.services.items()]
-
-
-@dataclass(frozen=True, slots=True)
-class ServiceAddress:
-    """Host and ports of a service. `admin_url` is the base URL of its admin API, or empty if unknown."""
-
-    host: str
-    http_port: int
-    grpc_port: int
-    admin_url: str = ""
-
-    @property
-    def grpc_address(self) -> str:
-        return f"{self.host}:{self.grpc_port}"
 
 
 class LocalPlatform(TokenSource):

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.system import System, find_file
 
 ROOT_HOME = Path("/var/lib/dockyard")

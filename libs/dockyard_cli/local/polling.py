@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dockyard.runtime.clock import Clock, SystemClock
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 
 # Initial polling interval. One check takes well under a millisecond.
 POLL_INTERVAL_SECONDS = 0.01

@@ -5,7 +5,7 @@ import secrets
 import socket
 from collections import deque
 
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.system import HOST
 
 # Above the service ports of most instances, and below the ephemeral port range of Linux.

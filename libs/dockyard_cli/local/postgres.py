@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
 from dockyard_cli.local.polling import last_error_line, wait_ready
 from dockyard_cli.local.server_executables import read_version, search_directories

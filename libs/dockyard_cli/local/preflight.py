@@ -5,9 +5,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard_cli.credentials import load_issuer
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import patroni
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.options import POSTGRES_URL_ENV, PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.state import PersistentPortsAndSecrets
@@ -22,8 +23,8 @@ def with_secrets(
     """Return the platform's saved secrets, generating any missing database password or secret of the plugin."""
     passwords = {name: secrets.token_urlsafe(24) for name in names} | persistent.role_passwords
     settings = dict(persistent.secret_settings)
-    for generate in plugin.secrets:
-        for service, values in generate().items():
+    for generated in plugin.generate_secrets():
+        for service, values in generated.items():
             settings[service] = {**values, **settings.get(service, {})}
     return replace(persistent, role_passwords=passwords, secret_settings=settings)
 
@@ -64,8 +65,6 @@ def check_topology(
 
 async def check_redis(url: str, namespace: str) -> None:
     """Check that the services can use an external Redis, and raise `HostEnvironmentError` if they cannot."""
-    from dockyard.messaging.redis_streams import RedisStreamsBroker
-
     try:
         broker = RedisStreamsBroker.open(url, namespace)
         try:

@@ -14,7 +14,7 @@ from dockyard.runtime.clock import Clock, random_fraction
 from dockyard.runtime.process_liveness import identify_process, is_stopped
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import LIVENESS_TIMEOUT_SECONDS
 from dockyard_cli.local.polling import last_error_line
 from dockyard_cli.local.processes import voluntary_context_switches

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
 from dockyard_cli.credentials import TOKEN_ENV
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres, redis
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV, ClusterNodePorts
 from dockyard_cli.local.os_user import check_reachable, server_user
 from dockyard_cli.local.platform_home import PlatformHomeDirectory

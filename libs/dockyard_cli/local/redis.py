@@ -9,8 +9,8 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.polling import wait_ready
 from dockyard_cli.local.server_executables import find_executables, read_version
 from dockyard_cli.system import HOST

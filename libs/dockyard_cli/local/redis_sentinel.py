@@ -15,8 +15,8 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from dockyard.runtime.clock import SystemClock
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.polling import pause, wait_until
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import find_redis

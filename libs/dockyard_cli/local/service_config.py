@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.ports import is_free
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
 from dockyard_cli.system import ServiceSpec, System

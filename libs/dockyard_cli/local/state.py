@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from dockyard.runtime.process_liveness import ProcessIdentity
-from dockyard_cli.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.options import ClusterNodePorts
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System

@@ -21,9 +21,9 @@ from dockyard.runtime.clock import Clock
 from dockyard.runtime.process_liveness import identify_process
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import control_requests, logfiles, orphans, patroni, state
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.migrate import migrate_all
 from dockyard_cli.local.options import HighAvailability, PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory

@@ -7,7 +7,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
 from dockyard.telemetry import names
-from dockyard_cli.options_and_output import escape_unprintable
+from dockyard_cli.escaping import escape_unprintable
 from dockyard_cli.tables import INDENT, wrap_text
 from dockyard_cli.traces.trace_tree import SpanTreeRow, TraceTree
 

@@ -1,8 +1,10 @@
 """The `dockyard card-keys` command, which generates a key pair for encrypting card tokens."""
 
 import typer
+from rich.console import Group
 
-from dockyard_cli import JsonOption, print_result
+from dockyard.runtime import generate_key_pair
+from dockyard_cli import JsonOption, PlainTextLine, print_result
 
 
 def register(app: typer.Typer) -> None:
@@ -11,8 +13,6 @@ def register(app: typer.Typer) -> None:
 
 def generate_card_keys() -> dict[str, dict[str, str]]:
     """Generate the key pair for card tokens, by service and setting. Only the payment service can decrypt."""
-    from dockyard.runtime import generate_key_pair
-
     private, public = generate_key_pair()
     return {"payment": {"card_private_keys": private}, "order": {"card_public_key": public}}
 
@@ -25,10 +25,6 @@ def card_keys(as_json: JsonOption = False) -> None:
     To rotate keys, first give the payment service both private keys (NEW,OLD). Then give the order service the new
     public key. Remove the old private key once all earlier orders have finished.
     """
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine
-
     variables = {
         f"DOCKYARD_{service}_{setting}".upper(): key
         for service, settings in generate_card_keys().items()

@@ -1,6 +1,6 @@
 """The `dockyard product` and `dockyard carrier` commands, which manage the catalogue, stock and carriers."""
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
@@ -12,15 +12,15 @@ from dockyard_cli import (
     IdempotencyKeyOption,
     JsonOption,
     LimitOption,
+    ResponsiveTable,
     idempotency_header,
     print_result,
     print_stderr,
+    render_page,
 )
 from shop.cli.options import SignedInClient, format_money, sign_in
+from shop.money import Money
 from shop.scopes import CARRIERS, CATALOGUE
-
-if TYPE_CHECKING:
-    from dockyard_cli import ResponsiveTable
 
 
 def register(app: typer.Typer) -> None:
@@ -49,8 +49,6 @@ def add_product(
 
     The stock of an existing product does not change. Use `dockyard product receive` to add stock.
     """
-    from shop.money import Money
-
     cost = {"minor_units": Money.parse(price, currency).minor_units, "currency": currency}
     inventory = sign_in(home, "inventory", scope=CATALOGUE)
     product = {"sku": sku, "name": name or _fetch_product_name(inventory, sku), "price": cost, "on_hand": stock}
@@ -88,8 +86,6 @@ def list_products(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
     """List products with their price and stock, sorted by SKU."""
-    from dockyard_cli import render_page
-
     query = {"page_size": str(limit), "page_token": after}
     page = sign_in(home, "inventory", scope=CATALOGUE).request("GET", "/v1/products", params=query)
     print_result(page, as_json, lambda: render_page(_products_table(page["products"]), page))
@@ -114,8 +110,6 @@ def list_carriers(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
     """List shipping carriers with their daily capacity per country."""
-    from dockyard_cli import render_page
-
     query = {"page_size": str(limit), "page_token": after}
     page = sign_in(home, "shipping", scope=CARRIERS).request("GET", "/v1/carriers", params=query)
     print_result(page, as_json, lambda: render_page(_carriers_table(page["carriers"]), page))
@@ -128,9 +122,7 @@ def _parse_zone(text: str) -> dict[str, Any]:
     return {"zone": zone, "parcels_per_day": int(parcels)}
 
 
-def _products_table(products: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli import ResponsiveTable
-
+def _products_table(products: list[dict[str, Any]]) -> ResponsiveTable:
     numeric_columns = ("price", "on hand", "reserved", "sold")
     table = ResponsiveTable("sku", "name", *numeric_columns, right=numeric_columns)
     for product in products:
@@ -139,9 +131,7 @@ def _products_table(products: list[dict[str, Any]]) -> "ResponsiveTable":
     return table
 
 
-def _carriers_table(carriers: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli import ResponsiveTable
-
+def _carriers_table(carriers: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("carrier", "name", "parcels per day")
     for carrier in carriers:
         zones = ", ".join(f"{zone['zone']}={zone['parcels_per_day']}" for zone in carrier["zones"])

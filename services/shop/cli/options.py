@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from dockyard_cli import auth_headers_at, find_platform, request_json
+from shop.money import Money
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,4 @@ def sign_in(home: Path, service: str, *, subject: str = "", scope: str = "", url
 
 def format_money(amount: Mapping[str, Any]) -> str:
     """Format a money object from an API response for display, such as `49.99 EUR`."""
-    from shop.money import Money
-
     return str(Money(amount["minor_units"], amount["currency"]))

@@ -1,12 +1,16 @@
 """The `dockyard order` commands, which place, inspect, ship and cancel orders."""
 
+import asyncio
 import sys
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
+from rich.console import Group, RenderableType
 
+from dockyard.errors import RejectedError
+from dockyard.runtime import SystemClock
 from dockyard_cli import (
     EXIT_FAILED,
     EXIT_PENDING,
@@ -16,20 +20,20 @@ from dockyard_cli import (
     IdempotencyKeyOption,
     JsonOption,
     LimitOption,
+    ResponsiveTable,
     exit_codes_help,
     find_platform,
     format_timestamp,
     idempotency_header,
+    open_client,
     print_result,
+    render_page,
+    render_timeline,
 )
 from shop.cli.options import SignedInClient, format_money, sign_in
 from shop.coordination_modes import CoordinationMode
+from shop.order_dispatch import SHIPPING_SCOPES, ship_order
 from shop.scopes import ORDERS
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard_cli import ResponsiveTable
 
 WAIT_SECONDS_MAX = 60
 WATCH_SECONDS_MAX = 3600
@@ -84,12 +88,6 @@ def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
 
 def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json: JsonOption = False) -> None:
     """Dispatch a confirmed order and wait until it is marked as shipped."""
-    import asyncio
-
-    from dockyard.runtime import SystemClock
-    from dockyard_cli import open_client
-    from shop.order_dispatch import SHIPPING_SCOPES, ship_order
-
     platform = find_platform(home)
     headers = platform.auth_headers("", *SHIPPING_SCOPES)
 
@@ -113,8 +111,6 @@ def cancel(
     as_json: JsonOption = False,
 ) -> None:
     """Cancel an order that has not shipped, and wait for the result."""
-    from dockyard.errors import RejectedError
-
     client = sign_in(home, "order", scope=ORDERS, url=url)
     order = _post_and_wait(client, f"{_order_path(order_id)}/cancel", key, wait, {"reason": reason})
     if order["status"] != "cancelled":
@@ -134,8 +130,6 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
 
     Also shows the resources that were held for the order, and what an unfinished order is waiting for.
     """
-    from dockyard.runtime import SystemClock
-
     client = sign_in(home, "order", scope=ORDERS, url=url)
     order = client.request("GET", _order_path(order_id))
     timeline = client.request("GET", f"{_order_path(order_id)}/timeline")
@@ -164,11 +158,6 @@ def watch(
 
     Starts with the stored events, and resumes after a disconnect. With --json, prints one object per line.
     """
-    import asyncio
-
-    from dockyard.runtime import SystemClock
-    from dockyard_cli import open_client
-
     client, types = sign_in(home, "order", scope=ORDERS, url=url), set()
     client.request("GET", _order_path(order_id))  # Report a wrong address at once, instead of reconnecting.
 
@@ -198,8 +187,6 @@ def list_orders(
 
     Shows each order's status, customer, lines and total.
     """
-    from dockyard_cli import render_page
-
     query = {"customer": customer, "page_size": str(limit), "page_token": after}
     page = sign_in(home, "order", scope=ORDERS, url=url).request("GET", "/v1/orders", params=query)
     print_result(page, as_json, lambda: render_page(_order_table(page["orders"]), page))
@@ -221,9 +208,7 @@ def _parse_line(text: str) -> dict[str, Any]:
     return {"sku": sku, "quantity": int(quantity)}
 
 
-def _order_table(orders: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli import ResponsiveTable
-
+def _order_table(orders: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("order", "status", "customer", "lines", "total", "placed")
     for order in orders:
         status = f"{order['status']}: {order['reason']}" if order["reason"] else order["status"]
@@ -238,9 +223,7 @@ def _order_table(orders: list[dict[str, Any]]) -> "ResponsiveTable":
     return table
 
 
-def _events_table(events: list[dict[str, Any]]) -> "ResponsiveTable":
-    from dockyard_cli import ResponsiveTable
-
+def _events_table(events: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("version", "recorded", "event", "data")
     for event in events:
         table.add_row(*_event_cells(event))
@@ -259,10 +242,6 @@ def _format_value(value: Any) -> str:
     return "; ".join(map(_format_value, value)) if isinstance(value, list) else str(value)
 
 
-def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli import render_timeline
-
+def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> RenderableType:
     label = f"{timeline['coordination']} order"
     return Group(_order_table([order]), "", render_timeline(timeline, order["order_id"], label, now))

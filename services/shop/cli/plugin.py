@@ -1,17 +1,21 @@
 """The shop's additions to the `dockyard` command."""
 
-from dockyard_cli import Plugin
-from shop.cli import card_keys, catalogue, order, psp_key, seed
+from dockyard_cli import Command, Plugin
 
 plugin = Plugin(
     description="Run the Dockyard platform, and place and inspect orders.",
-    commands=[module.register for module in (card_keys, catalogue, order, seed)],
-    help_sections={
-        "Run the platform": ("seed",),
-        "Use the services": ("order", "product", "carrier"),
-        "Prepare a deployment": ("card-keys",),
+    commands={
+        "Run the platform": [Command("seed", "shop.cli.seed", "Load sample products and shipping carriers.")],
+        "Use the services": [
+            Command("order", "shop.cli.order", "Place, show, watch, list, ship and cancel orders."),
+            Command("product", "shop.cli.catalogue", "Add, restock and list products."),
+            Command("carrier", "shop.cli.catalogue", "Add and list carriers."),
+        ],
+        "Prepare a deployment": [
+            Command("card-keys", "shop.cli.card_keys", "Generate a key pair for encrypting card tokens.")
+        ],
     },
-    seed=seed.load_sample_data,
-    next_steps=lambda platform: seed.render_next_steps(platform.urls["order"]),
-    secrets=[card_keys.generate_card_keys, psp_key.generate_psp_key],
+    seed="shop.cli.seed:load_sample_data",
+    next_steps="shop.cli.seed:next_steps",
+    secrets=["shop.cli.card_keys:generate_card_keys", "shop.cli.psp_key:generate_psp_key"],
 )

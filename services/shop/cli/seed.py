@@ -1,15 +1,22 @@
 """The `dockyard seed` command, which loads sample products and carriers."""
 
-from typing import TYPE_CHECKING, Annotated
+import asyncio
+from typing import Annotated
 
 import typer
+from rich.console import Group, RenderableType
 
-from dockyard_cli import HomeOption, JsonOption, exit_codes_help, find_platform, print_result
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard_cli import PlatformEndpoints
+from dockyard.runtime import SystemClock
+from dockyard_cli import (
+    HomeOption,
+    JsonOption,
+    PlainTextLine,
+    PlatformEndpoints,
+    exit_codes_help,
+    find_platform,
+    print_result,
+)
+from shop import sample_data
 
 SEED_TIMEOUT_SECONDS = 120.0
 
@@ -42,14 +49,6 @@ def seed(
     Waits until the products can be ordered. Safe to repeat: existing products and carriers keep their prices, stock and
     capacity.
     """
-    import asyncio
-
-    from rich.console import Group
-
-    from dockyard.runtime import SystemClock
-    from dockyard_cli import PlainTextLine
-    from shop import sample_data
-
     platform = find_platform(home)
     created = asyncio.run(sample_data.seed(platform, SystemClock(), timeout))
     names = ", ".join([*created.products, *created.carriers])
@@ -58,22 +57,19 @@ def seed(
     print_result({"created": created}, as_json, lambda: Group(PlainTextLine(summary), hints))
 
 
-async def load_sample_data(platform: "PlatformEndpoints") -> None:
-    from dockyard.runtime import SystemClock
-    from shop import sample_data
-
+async def load_sample_data(platform: PlatformEndpoints) -> None:
     await sample_data.seed(platform, SystemClock(), SEED_TIMEOUT_SECONDS)
 
 
-def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
+def next_steps(platform: PlatformEndpoints) -> RenderableType:
+    return render_next_steps(platform.urls["order"])
+
+
+def render_next_steps(order_url: str, *, is_deployed: bool = False) -> RenderableType:
     """Render a list of example commands to try after the sample data is loaded.
 
     `dockyard trace` is left out for a deployment, whose traces are in Jaeger.
     """
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine
-
     commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
     steps = (
         *commands,

@@ -14,6 +14,7 @@ from dockyard.db import migrate
 from dockyard.grpc.client import create_channel
 from dockyard.participant.servicer import PARTICIPANT_SERVICE
 from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE, CertificateStore
+from dockyard.runtime.grpc_credentials import server_credentials
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc, participant_pb2, participant_pb2_grpc
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from tests.conftest import DatabaseFactory
@@ -136,7 +137,7 @@ def write_certificate(directory: Path, authority: str, name: str) -> Certificate
 @asynccontextmanager
 async def serve_with_mtls(running: RunningService, certificates: CertificateStore) -> AsyncIterator[str]:
     server, _ = running.context.get(running.service._create_grpc_apis).create_internal_server()
-    port = server.add_secure_port("127.0.0.1:0", certificates.for_grpc_server())
+    port = server.add_secure_port("127.0.0.1:0", server_credentials(certificates))
     await server.start()
     try:
         yield f"127.0.0.1:{port}"

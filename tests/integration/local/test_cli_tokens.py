@@ -15,8 +15,7 @@ from joserfc.jwk import ECKey
 
 from dockyard.grpc.server import create_server
 from dockyard_cli.api_client import find_platform_at
-from dockyard_cli.local.platform import ServiceAddress
-from dockyard_cli.remote_deployment import RemoteDeployment
+from dockyard_cli.remote_deployment import RemoteDeployment, ServiceAddress
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import serve_http
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json

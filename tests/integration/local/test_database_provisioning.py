@@ -11,8 +11,8 @@ import pytest
 import pytest_asyncio
 
 from dockyard.db.schema import migrate
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
-from dockyard_cli.local.errors import HostEnvironmentError
 
 MIGRATION = """
 from alembic import op

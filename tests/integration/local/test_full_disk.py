@@ -8,7 +8,7 @@ import pytest
 
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.process_liveness import is_alive
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
 from dockyard_cli.generator.framework import Framework, vendor_framework
 from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.system import System
 from tests.architecture.source_files import ROOT
 from tests.examples.travel_copy import copy_travel

@@ -18,8 +18,8 @@ from dockyard.errors import NotFoundError
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
 from dockyard_cli.commands.platform import restart
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import state
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.platform_home import PlatformHomeDirectory

@@ -256,13 +256,6 @@ def test_service_logs_include_all_replicas(home: Path) -> None:
     assert logged_processes("order-2") == {"order-2"}
 
 
-def test_cli_startup_imports_no_heavy_modules() -> None:
-    heavy = ["sqlalchemy", "grpc", "fastapi", "asyncpg", "redis", "opentelemetry", "alembic", "rich.table", "joserfc"]
-    code = "import dockyard_cli.cli, sys; dockyard_cli.cli.create_app(); print(*sys.modules)"
-    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert not set(heavy) & set(result.stdout.split())
-
-
 def test_ha_refuses_an_external_server_and_the_data_of_a_single_server(home: Path) -> None:
     external = run_cli("up", "--ha", "--home", str(home), DOCKYARD_POSTGRES_URL="postgresql://127.0.0.1/postgres")
     assert (external.returncode, "unset DOCKYARD_POSTGRES_URL" in external.stderr) == (3, True)

@@ -13,9 +13,9 @@ import asyncpg
 import pytest
 import redis.asyncio as redis_client
 
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.install_servers import CONDA_COMMANDS, WHEEL_REQUIREMENTS, install_from_conda, install_wheels
 from dockyard_cli.local.os_user import server_user
 from dockyard_cli.local.ports import free_port

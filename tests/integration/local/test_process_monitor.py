@@ -15,9 +15,9 @@ import pytest
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.process_liveness import is_alive
 from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import process_monitor
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.process_monitor import (
     START_ATTEMPTS_MAX,
     ChildExitWatcher,

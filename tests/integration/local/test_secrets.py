@@ -17,8 +17,8 @@ import pytest
 from dockyard.db.schema import migrate
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import can_connect, provision_databases
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
 from shop.audit.runner import audit_databases

@@ -16,6 +16,7 @@ from dockyard.errors import StartupError, UnavailableError
 from dockyard.grpc.client import call_unary, create_channel
 from dockyard.runtime.certificates import CertificateStore
 from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.grpc_credentials import channel_credentials
 from dockyard_cli import HOST
 from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.dev_ca import create_ca, issue_certificate
@@ -120,7 +121,7 @@ async def test_mtls_requires_a_trusted_client_certificate(service: MtlsServicePr
     untrusted = CertificateStore(other_directory / "tools/tls")
     assert [service.can_fetch_metrics(candidate) for candidate in (trusted, None, untrusted)] == [True, False, False]
     anonymous = grpc.ssl_channel_credentials(trusted.current().ca_bundle)
-    all_credentials = (trusted.for_grpc_client(), anonymous, untrusted.for_grpc_client())
+    all_credentials = (channel_credentials(trusted), anonymous, channel_credentials(untrusted))
     for port in ("grpc_port", "admin_grpc_port", "internal_grpc_port"):
         assert [await is_served(service.ports[port], candidate) for candidate in all_credentials] == [
             True,
@@ -135,7 +136,7 @@ async def test_rotated_certificates_are_reloaded_by_server_and_client(service: M
         await check_health(long_lived)
         service.rotate_ca()
         assert service.can_fetch_metrics(CertificateStore(service.client)) and await is_served(
-            port, CertificateStore(service.client).for_grpc_client()
+            port, channel_credentials(CertificateStore(service.client))
         )
         url = f"https://{HOST}:{service.ports['admin_http_port']}/metrics"
         assert not succeeds(lambda: httpx.get(url, trust_env=False, verify=old)), "the old CA must not be trusted"

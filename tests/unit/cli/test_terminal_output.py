@@ -6,18 +6,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import typer
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard_cli.cli import HELP_SECTIONS, create_app, has_json_flag
-from dockyard_cli.options_and_output import (
-    escape_unprintable,
-    escape_unprintable_json,
-    exit_codes_help,
-    print_result,
-    print_stderr,
-)
+from dockyard_cli.cli import create_app, has_json_flag, load_all_commands
+from dockyard_cli.commands.table import BUILTIN_COMMANDS
+from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
+from dockyard_cli.options_and_output import exit_codes_help, print_result, print_stderr
 from shop.cli.options import format_money
 
 
@@ -86,7 +81,7 @@ def test_help_is_not_truncated_on_a_narrow_terminal(
 ) -> None:
     monkeypatch.setenv("COLUMNS", "60")
     app = create_app()
-    for command in iter_command_paths(typer.main.get_command(app)):
+    for command in iter_command_paths(load_all_commands()):
         app([*command, "--help"], standalone_mode=False)
         output = capsys.readouterr().out
         assert "Usage: " in output
@@ -109,5 +104,4 @@ def test_help_groups_every_command_by_purpose(
     monkeypatch.setenv("COLUMNS", columns)
     create_app()(["--help"], standalone_mode=False)
     output = capsys.readouterr().out
-    assert re.search(".*".join(HELP_SECTIONS), output, re.DOTALL), output
-    assert "Commands" not in output, "add the new command to HELP_SECTIONS"
+    assert re.search(".*".join(BUILTIN_COMMANDS), output, re.DOTALL), output

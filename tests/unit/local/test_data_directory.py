@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from dockyard.runtime.process_liveness import ProcessIdentity
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import control_requests, state
-from dockyard_cli.local.errors import HostEnvironmentError
 from dockyard_cli.local.os_user import OsUser, check_reachable, find_blocking_directory
 from dockyard_cli.local.platform_home import ROOT_HOME, PlatformHomeDirectory, homes_directory
 from dockyard_cli.local.process_specs import check_secrets

@@ -5,8 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from dockyard_cli.commands.logs import format_log_line
-from dockyard_cli.local.logfiles import BLOCK_BYTES, LogFollower, grep, merge_by_time, open_append, rotate, tail
+from dockyard_cli.local.logfiles import (
+    BLOCK_BYTES,
+    LogFollower,
+    format_log_line,
+    grep,
+    merge_by_time,
+    open_append,
+    rotate,
+    tail,
+)
 from tests.unit.local.full_disk_simulation import simulate_full_disk
 
 

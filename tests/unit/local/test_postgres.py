@@ -7,7 +7,7 @@ import pytest
 from dockyard.core.context import CLUSTER_POOL_SIZE
 from dockyard.db.database import SHORT_LOCK_POOL_SIZE
 from dockyard.runtime.settings import ServiceSettings
-from dockyard_cli.commands.platform import REPLICAS_MAX
+from dockyard_cli.commands.up import REPLICAS_MAX
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.postgres import PostgresConfig, accepts_connections, read_data_version
 from dockyard_cli.local.process_specs import postgres_config

@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from dockyard.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor
 from dockyard_cli.cli import create_app
-from dockyard_cli.local.errors import HostEnvironmentError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.preflight import with_credentials
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS

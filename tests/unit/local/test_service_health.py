@@ -9,9 +9,8 @@ from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.telemetry import metrics
 from dockyard_cli.commands.platform import _health_notes
 from dockyard_cli.local.health_metrics import ServiceHealthMetrics, parse_health
-from dockyard_cli.local.platform import ServiceAddress
 from dockyard_cli.local.status import ProcessStatusReport, get_deployment_status
-from dockyard_cli.remote_deployment import RemoteDeployment
+from dockyard_cli.remote_deployment import RemoteDeployment, ServiceAddress
 
 
 async def fail() -> None:

@@ -1,0 +1,61 @@
+"""The child process of `dockyard_cli.local.migrate`, which imports the services and migrates their databases."""
+
+import asyncio
+import sys
+import traceback
+from pathlib import Path
+
+import msgspec
+
+from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
+from dockyard_cli.local.migrate import MIGRATED_MARKER, MigrationTask
+from dockyard_cli.system import System, SystemFileError
+
+
+def find_migrations(system: System, name: str) -> Path | None:
+    """Import a service and return the directory of its migrations, if it has any."""
+    main = system.import_module(f"{system.services[name].package}.main")
+    directory: Path | None = main.service.migrations
+    return directory
+
+
+async def migrate_or_exit(system: System, name: str, url: str, home: str) -> bool:
+    """Import a service and migrate its database, or exit with a one-line description of the failure.
+
+    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty.
+    """
+    try:
+        directory = find_migrations(system, name)
+    except SystemFileError as error:
+        sys.exit(str(error))
+    except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
+        sys.exit(f"{name} cannot be imported: {_describe(error, system)}")
+    try:
+        require_migrations(name, directory)
+        return await migrate(url, directory)
+    except Exception as error:  # noqa: BLE001  (so may its migrations)
+        if home and isinstance(error, SchemaMismatchError):
+            sys.exit(f"{error}. To start again without data, delete {home}, or choose another directory with --home")
+        sys.exit(f"the schema of {name} could not be migrated: {_describe(error, system)}")
+
+
+def _describe(error: Exception, system: System) -> str:
+    """Describe an error in one line, which ends with the innermost place in the system's own code, if there is one."""
+    if isinstance(error, SyntaxError) and error.filename:
+        return f"{type(error).__name__}: {error.msg} (in {error.filename}, line {error.lineno})"
+    frames = traceback.extract_tb(error.__traceback__)
+    own = [frame for frame in frames if system.owns(frame.filename)]
+    place = f" (in {own[-1].filename}, line {own[-1].lineno})" if own else ""
+    return " ".join(f"{type(error).__name__}: {error}".split()) + place
+
+
+def _main() -> None:
+    task = msgspec.json.decode(sys.stdin.buffer.read(), type=MigrationTask)
+    # Coordinators go first: only they can resolve the prepared transactions that lock their participants' tables.
+    for name in (name for group in task.system.callers_first() for name in group if name in task.urls):
+        if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home)):
+            print(MIGRATED_MARKER + name, flush=True)
+
+
+if __name__ == "__main__":
+    _main()
