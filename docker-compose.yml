@@ -196,7 +196,6 @@ services:
       DOCKYARD_ORDER_HTTP_PORT: 8101
       DOCKYARD_ORDER_ADMIN_HTTP_PORT: 8121
       DOCKYARD_ORDER_GRPC_PORT: 9101
-      DOCKYARD_ORDER_ADMIN_GRPC_PORT: 9121
       DOCKYARD_ORDER_INTERNAL_GRPC_PORT: 9111
       DOCKYARD_ORDER_ALLOWED_HOSTS: localhost,127.0.0.1,order,order-admin,order-2,order-2-admin,order-http
       DOCKYARD_ORDER_PEERS: '{"payment": "payment-grpc:9112", "inventory": "inventory-grpc:9113", "shipping": "shipping-grpc:9114"}'
@@ -249,7 +248,6 @@ services:
       DOCKYARD_PAYMENT_HTTP_PORT: 8102
       DOCKYARD_PAYMENT_ADMIN_HTTP_PORT: 8122
       DOCKYARD_PAYMENT_GRPC_PORT: 9102
-      DOCKYARD_PAYMENT_ADMIN_GRPC_PORT: 9122
       DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT: 9112
       DOCKYARD_PAYMENT_ALLOWED_HOSTS: localhost,127.0.0.1,payment,payment-admin,payment-2,payment-2-admin
       DOCKYARD_PAYMENT_PEERS: '{"order": "order-grpc:9111", "psp": "http://psp-http:8109"}'
@@ -300,7 +298,6 @@ services:
       DOCKYARD_INVENTORY_HTTP_PORT: 8103
       DOCKYARD_INVENTORY_ADMIN_HTTP_PORT: 8123
       DOCKYARD_INVENTORY_GRPC_PORT: 9103
-      DOCKYARD_INVENTORY_ADMIN_GRPC_PORT: 9123
       DOCKYARD_INVENTORY_INTERNAL_GRPC_PORT: 9113
       DOCKYARD_INVENTORY_ALLOWED_HOSTS: localhost,127.0.0.1,inventory,inventory-admin,inventory-2,inventory-2-admin
       DOCKYARD_INVENTORY_PEERS: '{"order": "order-grpc:9111"}'
@@ -347,7 +344,6 @@ services:
       DOCKYARD_SHIPPING_HTTP_PORT: 8104
       DOCKYARD_SHIPPING_ADMIN_HTTP_PORT: 8124
       DOCKYARD_SHIPPING_GRPC_PORT: 9104
-      DOCKYARD_SHIPPING_ADMIN_GRPC_PORT: 9124
       DOCKYARD_SHIPPING_INTERNAL_GRPC_PORT: 9114
       DOCKYARD_SHIPPING_ALLOWED_HOSTS: localhost,127.0.0.1,shipping,shipping-admin,shipping-2,shipping-2-admin
       DOCKYARD_SHIPPING_PEERS: '{"order": "order-grpc:9111"}'
@@ -394,7 +390,6 @@ services:
       DOCKYARD_CART_HTTP_PORT: 8105
       DOCKYARD_CART_ADMIN_HTTP_PORT: 8125
       DOCKYARD_CART_GRPC_PORT: 9105
-      DOCKYARD_CART_ADMIN_GRPC_PORT: 9125
       DOCKYARD_CART_INTERNAL_GRPC_PORT: 9115
       DOCKYARD_CART_ALLOWED_HOSTS: localhost,127.0.0.1,cart,cart-admin,cart-2,cart-2-admin
       DOCKYARD_CART_PEERS: '{"order": "http://order-http:8101"}'

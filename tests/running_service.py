@@ -76,16 +76,10 @@ class RunningService:
         await until(is_waiting)
 
     @asynccontextmanager
-    async def grpc(
-        self, listener: Literal["public", "admin", "internal"] = "public"
-    ) -> AsyncIterator[grpc.aio.Channel]:
+    async def grpc(self, listener: Literal["public", "internal"] = "public") -> AsyncIterator[grpc.aio.Channel]:
         """Serve one of the service's gRPC APIs on a free port, and yield a channel that sends no credentials."""
         apis = self.context.get(self.service._create_grpc_apis)
-        server, set_serving = (
-            apis.create_internal_server()
-            if listener == "internal"
-            else apis.create_client_server(admin=listener == "admin")
-        )
+        server, set_serving = apis.create_internal_server() if listener == "internal" else apis.create_public_server()
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         await set_serving(True)

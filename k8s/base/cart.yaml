@@ -58,7 +58,6 @@ spec:
             - {name: grpc, containerPort: 9105}
             - {name: internal-grpc, containerPort: 9115}
             - {name: admin-http, containerPort: 8125}
-            - {name: admin-grpc, containerPort: 9125}
           securityContext: *restricted
           resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
@@ -108,7 +107,6 @@ spec:
   selector: {app.kubernetes.io/name: cart}
   ports:
     - {name: http, port: 8125, targetPort: admin-http}
-    - {name: grpc, port: 9125, targetPort: admin-grpc, appProtocol: kubernetes.io/h2c}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

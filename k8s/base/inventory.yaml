@@ -60,7 +60,6 @@ spec:
             - {name: grpc, containerPort: 9103}
             - {name: internal-grpc, containerPort: 9113}
             - {name: admin-http, containerPort: 8123}
-            - {name: admin-grpc, containerPort: 9123}
           securityContext: *restricted
           resources: {requests: {cpu: 200m, memory: 192Mi}, limits: {memory: 192Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
@@ -110,7 +109,6 @@ spec:
   selector: {app.kubernetes.io/name: inventory}
   ports:
     - {name: http, port: 8123, targetPort: admin-http}
-    - {name: grpc, port: 9123, targetPort: admin-grpc, appProtocol: kubernetes.io/h2c}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -20,7 +20,6 @@ configMapGenerator:
       - DOCKYARD_ORDER_HTTP_PORT=8101
       - DOCKYARD_ORDER_ADMIN_HTTP_PORT=8121
       - DOCKYARD_ORDER_GRPC_PORT=9101
-      - DOCKYARD_ORDER_ADMIN_GRPC_PORT=9121
       - DOCKYARD_ORDER_INTERNAL_GRPC_PORT=9111
       - DOCKYARD_ORDER_ALLOWED_HOSTS=localhost,127.0.0.1,order,order-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,order.example.com
       - 'DOCKYARD_ORDER_PEERS={"payment": "payment-grpc:9112", "inventory": "inventory-grpc:9113", "shipping": "shipping-grpc:9114"}'
@@ -37,7 +36,6 @@ configMapGenerator:
       - DOCKYARD_PAYMENT_HTTP_PORT=8102
       - DOCKYARD_PAYMENT_ADMIN_HTTP_PORT=8122
       - DOCKYARD_PAYMENT_GRPC_PORT=9102
-      - DOCKYARD_PAYMENT_ADMIN_GRPC_PORT=9122
       - DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT=9112
       - DOCKYARD_PAYMENT_ALLOWED_HOSTS=localhost,127.0.0.1,payment,payment-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,payment.example.com
       - 'DOCKYARD_PAYMENT_PEERS={"order": "order-grpc:9111", "psp": "https://provider.example.com"}'
@@ -56,7 +54,6 @@ configMapGenerator:
       - DOCKYARD_INVENTORY_HTTP_PORT=8103
       - DOCKYARD_INVENTORY_ADMIN_HTTP_PORT=8123
       - DOCKYARD_INVENTORY_GRPC_PORT=9103
-      - DOCKYARD_INVENTORY_ADMIN_GRPC_PORT=9123
       - DOCKYARD_INVENTORY_INTERNAL_GRPC_PORT=9113
       - DOCKYARD_INVENTORY_ALLOWED_HOSTS=localhost,127.0.0.1,inventory,inventory-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,inventory.example.com
       - 'DOCKYARD_INVENTORY_PEERS={"order": "order-grpc:9111"}'
@@ -73,7 +70,6 @@ configMapGenerator:
       - DOCKYARD_SHIPPING_HTTP_PORT=8104
       - DOCKYARD_SHIPPING_ADMIN_HTTP_PORT=8124
       - DOCKYARD_SHIPPING_GRPC_PORT=9104
-      - DOCKYARD_SHIPPING_ADMIN_GRPC_PORT=9124
       - DOCKYARD_SHIPPING_INTERNAL_GRPC_PORT=9114
       - DOCKYARD_SHIPPING_ALLOWED_HOSTS=localhost,127.0.0.1,shipping,shipping-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,shipping.example.com
       - 'DOCKYARD_SHIPPING_PEERS={"order": "order-grpc:9111"}'
@@ -90,7 +86,6 @@ configMapGenerator:
       - DOCKYARD_CART_HTTP_PORT=8105
       - DOCKYARD_CART_ADMIN_HTTP_PORT=8125
       - DOCKYARD_CART_GRPC_PORT=9105
-      - DOCKYARD_CART_ADMIN_GRPC_PORT=9125
       - DOCKYARD_CART_INTERNAL_GRPC_PORT=9115
       - DOCKYARD_CART_ALLOWED_HOSTS=localhost,127.0.0.1,cart,cart-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,cart.example.com
       - 'DOCKYARD_CART_PEERS={"order": "http://order:8101"}'

@@ -58,7 +58,6 @@ spec:
             - {name: grpc, containerPort: 9101}
             - {name: internal-grpc, containerPort: 9111}
             - {name: admin-http, containerPort: 8121}
-            - {name: admin-grpc, containerPort: 9121}
           securityContext: *restricted
           resources: {requests: {cpu: 500m, memory: 192Mi}, limits: {memory: 192Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
@@ -108,7 +107,6 @@ spec:
   selector: {app.kubernetes.io/name: order}
   ports:
     - {name: http, port: 8121, targetPort: admin-http}
-    - {name: grpc, port: 9121, targetPort: admin-grpc, appProtocol: kubernetes.io/h2c}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

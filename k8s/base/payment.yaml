@@ -61,7 +61,6 @@ spec:
             - {name: grpc, containerPort: 9102}
             - {name: internal-grpc, containerPort: 9112}
             - {name: admin-http, containerPort: 8122}
-            - {name: admin-grpc, containerPort: 9122}
           securityContext: *restricted
           resources: {requests: {cpu: 250m, memory: 192Mi}, limits: {memory: 192Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
@@ -111,7 +110,6 @@ spec:
   selector: {app.kubernetes.io/name: payment}
   ports:
     - {name: http, port: 8122, targetPort: admin-http}
-    - {name: grpc, port: 9122, targetPort: admin-grpc, appProtocol: kubernetes.io/h2c}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

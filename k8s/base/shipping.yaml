@@ -60,7 +60,6 @@ spec:
             - {name: grpc, containerPort: 9104}
             - {name: internal-grpc, containerPort: 9114}
             - {name: admin-http, containerPort: 8124}
-            - {name: admin-grpc, containerPort: 9124}
           securityContext: *restricted
           resources: {requests: {cpu: 150m, memory: 192Mi}, limits: {memory: 192Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
@@ -110,7 +109,6 @@ spec:
   selector: {app.kubernetes.io/name: shipping}
   ports:
     - {name: http, port: 8124, targetPort: admin-http}
-    - {name: grpc, port: 9124, targetPort: admin-grpc, appProtocol: kubernetes.io/h2c}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

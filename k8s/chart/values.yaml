@@ -117,13 +117,11 @@ services:
       grpc: 9101
       internalGrpc: 9111
       adminHttp: 8121
-      adminGrpc: 9121
     env:
       DOCKYARD_ORDER_HOST: "0.0.0.0"
       DOCKYARD_ORDER_HTTP_PORT: "8101"
       DOCKYARD_ORDER_ADMIN_HTTP_PORT: "8121"
       DOCKYARD_ORDER_GRPC_PORT: "9101"
-      DOCKYARD_ORDER_ADMIN_GRPC_PORT: "9121"
       DOCKYARD_ORDER_INTERNAL_GRPC_PORT: "9111"
       DOCKYARD_ORDER_ALLOWED_HOSTS: "localhost,127.0.0.1,order,order-admin"
       DOCKYARD_ORDER_PEERS: "{\"payment\": \"payment-grpc:9112\", \"inventory\": \"inventory-grpc:9113\", \"shipping\": \"shipping-grpc:9114\"}"
@@ -156,13 +154,11 @@ services:
       grpc: 9102
       internalGrpc: 9112
       adminHttp: 8122
-      adminGrpc: 9122
     env:
       DOCKYARD_PAYMENT_HOST: "0.0.0.0"
       DOCKYARD_PAYMENT_HTTP_PORT: "8102"
       DOCKYARD_PAYMENT_ADMIN_HTTP_PORT: "8122"
       DOCKYARD_PAYMENT_GRPC_PORT: "9102"
-      DOCKYARD_PAYMENT_ADMIN_GRPC_PORT: "9122"
       DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT: "9112"
       DOCKYARD_PAYMENT_ALLOWED_HOSTS: "localhost,127.0.0.1,payment,payment-admin"
       DOCKYARD_PAYMENT_PEERS: "{\"order\": \"order-grpc:9111\", \"psp\": \"https://provider.example.com\"}"
@@ -198,13 +194,11 @@ services:
       grpc: 9103
       internalGrpc: 9113
       adminHttp: 8123
-      adminGrpc: 9123
     env:
       DOCKYARD_INVENTORY_HOST: "0.0.0.0"
       DOCKYARD_INVENTORY_HTTP_PORT: "8103"
       DOCKYARD_INVENTORY_ADMIN_HTTP_PORT: "8123"
       DOCKYARD_INVENTORY_GRPC_PORT: "9103"
-      DOCKYARD_INVENTORY_ADMIN_GRPC_PORT: "9123"
       DOCKYARD_INVENTORY_INTERNAL_GRPC_PORT: "9113"
       DOCKYARD_INVENTORY_ALLOWED_HOSTS: "localhost,127.0.0.1,inventory,inventory-admin"
       DOCKYARD_INVENTORY_PEERS: "{\"order\": \"order-grpc:9111\"}"
@@ -237,13 +231,11 @@ services:
       grpc: 9104
       internalGrpc: 9114
       adminHttp: 8124
-      adminGrpc: 9124
     env:
       DOCKYARD_SHIPPING_HOST: "0.0.0.0"
       DOCKYARD_SHIPPING_HTTP_PORT: "8104"
       DOCKYARD_SHIPPING_ADMIN_HTTP_PORT: "8124"
       DOCKYARD_SHIPPING_GRPC_PORT: "9104"
-      DOCKYARD_SHIPPING_ADMIN_GRPC_PORT: "9124"
       DOCKYARD_SHIPPING_INTERNAL_GRPC_PORT: "9114"
       DOCKYARD_SHIPPING_ALLOWED_HOSTS: "localhost,127.0.0.1,shipping,shipping-admin"
       DOCKYARD_SHIPPING_PEERS: "{\"order\": \"order-grpc:9111\"}"
@@ -276,13 +268,11 @@ services:
       grpc: 9105
       internalGrpc: 9115
       adminHttp: 8125
-      adminGrpc: 9125
     env:
       DOCKYARD_CART_HOST: "0.0.0.0"
       DOCKYARD_CART_HTTP_PORT: "8105"
       DOCKYARD_CART_ADMIN_HTTP_PORT: "8125"
       DOCKYARD_CART_GRPC_PORT: "9105"
-      DOCKYARD_CART_ADMIN_GRPC_PORT: "9125"
       DOCKYARD_CART_INTERNAL_GRPC_PORT: "9115"
       DOCKYARD_CART_ALLOWED_HOSTS: "localhost,127.0.0.1,cart,cart-admin"
       DOCKYARD_CART_PEERS: "{\"order\": \"http://order:8101\"}"
@@ -314,7 +304,6 @@ services:
       grpc: 0
       internalGrpc: 0
       adminHttp: 8129
-      adminGrpc: 0
     env:
       DOCKYARD_PSP_HOST: "0.0.0.0"
       DOCKYARD_PSP_HTTP_PORT: "8109"

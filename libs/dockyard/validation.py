@@ -169,17 +169,11 @@ def find_constraint(full_name: str) -> StringConstraint:
 
 constrain_fields(
     "dockyard",
-    idempotency_key=IDEMPOTENCY_KEY,
     transaction_id=TRANSACTION_ID,
     transaction_ids=TRANSACTION_ID,
     action=KEYWORD,
     coordinator=KEYWORD,
     step=KEYWORD,
-    state=KEYWORD,
-    page_token=PAGE_TOKEN,
-    justification=JUSTIFICATION,
-    evidence=JUSTIFICATION,
-    message_id=MESSAGE_ID,
     traceparent=_visible_ascii(128),
     tracestate=_TRACE_HEADER,
     baggage=_TRACE_HEADER,

@@ -80,7 +80,6 @@ class ServiceSpec:
         http_port: The port of the public REST API.
         admin_http_port: The port of the admin REST API and the metrics.
         grpc_port: The port of the gRPC API, or 0 if there is none.
-        admin_grpc_port: The port of the admin gRPC API, or 0 if there is none.
         internal_grpc_port: The port of the gRPC API for other services, or 0 if there is none.
         uses_redis: True if the service needs Redis.
         peers: The services that it calls over gRPC.
@@ -95,7 +94,6 @@ class ServiceSpec:
     http_port: int
     admin_http_port: int
     grpc_port: int = 0
-    admin_grpc_port: int = 0
     internal_grpc_port: int = 0
     uses_redis: bool = True
     peers: tuple[str, ...] = ()
@@ -141,8 +139,8 @@ class ServiceSpec:
 
     @property
     def admin_ports(self) -> Mapping[int, str]:
-        """The service's enabled admin ports, each mapped to a label such as "hotels admin HTTP"."""
-        return self._label_ports({self.admin_http_port: "admin HTTP", self.admin_grpc_port: "admin gRPC"})
+        """The service's admin port, mapped to a label such as "hotels admin HTTP"."""
+        return self._label_ports({self.admin_http_port: "admin HTTP"})
 
     @property
     def internal_ports(self) -> Mapping[int, str]:
@@ -171,7 +169,6 @@ class ServiceSpec:
             http_port=self.http_port + offset,
             admin_http_port=self.admin_http_port + offset,
             grpc_port=self.grpc_port and self.grpc_port + offset,
-            admin_grpc_port=self.admin_grpc_port and self.admin_grpc_port + offset,
             internal_grpc_port=self.internal_grpc_port and self.internal_grpc_port + offset,
         )
 
@@ -189,8 +186,7 @@ class System:
     - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`.
     - `package`: The package whose module `main` declares the service. Defaults to the service's name.
     - `port`: The port of the REST API. Defaults to 8201, 8202 and so on. The admin API listens on this port plus 20,
-      gRPC on this port plus 1000, gRPC for other services on this port plus 1010, and the admin gRPC API on this port
-      plus 1020.
+      gRPC on this port plus 1000, and gRPC for other services on this port plus 1010.
     - `grpc`, `redis`: `false` if the service has no gRPC API, or needs no Redis.
     - `settings`: Default values of the service's settings, such as `{log_level = "DEBUG"}`.
     - `environment`: Default values of other environment variables.
@@ -399,8 +395,7 @@ def _parse_services(tables: Mapping[str, _ServiceTable]) -> dict[str, ServiceSpe
 
 def find_unused_port(used: Collection[int], first: int = FIRST_DEFAULT_PORT) -> int:
     """Return the lowest `port` from `first` on with which a service has none of the `used` ports."""
-    grpc_distances = (GRPC_PORT_DISTANCE, INTERNAL_GRPC_PORT_DISTANCE, GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE)
-    distances = (0, ADMIN_PORT_DISTANCE, *grpc_distances)
+    distances = (0, ADMIN_PORT_DISTANCE, GRPC_PORT_DISTANCE, INTERNAL_GRPC_PORT_DISTANCE)
     return next(port for port in count(first) if all(port + step not in used for step in distances))
 
 
@@ -414,7 +409,6 @@ def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
         http_port=port,
         admin_http_port=port + ADMIN_PORT_DISTANCE,
         grpc_port=port + GRPC_PORT_DISTANCE if table.grpc else 0,
-        admin_grpc_port=port + GRPC_PORT_DISTANCE + ADMIN_PORT_DISTANCE if table.grpc else 0,
         internal_grpc_port=port + INTERNAL_GRPC_PORT_DISTANCE if table.grpc else 0,
         uses_redis=table.redis,
         peers=table.peers,

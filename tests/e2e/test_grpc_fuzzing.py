@@ -10,14 +10,7 @@ import grpc
 import pytest
 
 from dockyard import Action
-from dockyard.v1 import (
-    coordination_pb2,
-    messages_pb2,
-    participant_pb2,
-    participant_pb2_grpc,
-    projections_pb2,
-    transactions_pb2,
-)
+from dockyard.v1 import coordination_pb2, participant_pb2, participant_pb2_grpc
 from dockyard_cli import HOST
 from dockyard_cli.grpc_reflection_client import ReflectionClient
 from dockyard_cli.local.platform import LocalPlatform
@@ -33,17 +26,12 @@ from tests.e2e.random_protobuf_messages import GARBAGE, random_message
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_TIMEOUT_SECONDS = 30.0
 CONTRACTS = {
-    "order": (order_pb2, products_pb2, transactions_pb2, projections_pb2, coordination_pb2, messages_pb2),
-    "inventory": (inventory_pb2, participant_pb2, messages_pb2),
-    "payment": (payment_pb2, participant_pb2, messages_pb2),
-    "shipping": (shipping_pb2, participant_pb2, messages_pb2),
-    "cart": (cart_pb2, messages_pb2),
+    "order": (order_pb2, products_pb2, coordination_pb2),
+    "inventory": (inventory_pb2, participant_pb2),
+    "payment": (payment_pb2, participant_pb2),
+    "shipping": (shipping_pb2, participant_pb2),
+    "cart": (cart_pb2,),
 }
-ADMIN_METHOD_PREFIXES = tuple(
-    f"{service.full_name}/"
-    for contract in (transactions_pb2, projections_pb2, messages_pb2)
-    for service in contract.DESCRIPTOR.services_by_name.values()
-)
 INTERNAL_METHOD_PREFIXES = ("dockyard.v1.ParticipantService/", "dockyard.v1.CoordinatorService/")
 # DEADLINE_EXCEEDED is allowed because a request can specify a long wait. UNAUTHENTICATED and PERMISSION_DENIED are not,
 # because they mean that the request did not reach the method.
@@ -67,9 +55,7 @@ def methods() -> Iterator[tuple[str, str]]:
 
 def port_for(platform: LocalPlatform, service: str, method: str) -> int:
     process = platform.services[service]
-    if method.startswith(INTERNAL_METHOD_PREFIXES):
-        return process.internal_grpc_port
-    return process.admin_grpc_port if method.startswith(ADMIN_METHOD_PREFIXES) else process.grpc_port
+    return process.internal_grpc_port if method.startswith(INTERNAL_METHOD_PREFIXES) else process.grpc_port
 
 
 def metadata_for(platform: LocalPlatform, service: str, method: str) -> tuple[tuple[str, str], ...]:
@@ -148,7 +134,7 @@ def _call_status(
 def test_every_reflected_method_is_fuzzed(service: str, fuzz_platform: LocalPlatform) -> None:
     process = fuzz_platform.services[service]
     reflected: set[str] = set()
-    for port in (process.grpc_port, process.internal_grpc_port, process.admin_grpc_port):
+    for port in (process.grpc_port, process.internal_grpc_port):
         with grpc.insecure_channel(f"{HOST}:{port}") as channel:
             reflected |= set(ReflectionClient(channel, service).list_methods())
     fuzzed = {method for owner, method in methods() if owner == service}

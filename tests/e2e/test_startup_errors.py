@@ -40,7 +40,7 @@ def test_running_the_main_module_directly_prints_the_right_command(service: str)
 
 def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
     prefix = f"DOCKYARD_{service.upper()}_"
-    listeners = ("HTTP", "GRPC", "INTERNAL_GRPC", "ADMIN_HTTP", "ADMIN_GRPC")
+    listeners = ("HTTP", "GRPC", "INTERNAL_GRPC", "ADMIN_HTTP")
     ports = {f"{listener}_PORT": str(free_port()) for listener in listeners}
     variables = {**ports, "AUTH_DEVELOPMENT_KEY": ISSUER.public_key, **SERVICES[service], **settings}
     environ = {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")}

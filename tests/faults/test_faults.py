@@ -286,7 +286,7 @@ def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: Fault
 def start_second_replica(faulty: FaultyPlatform, service: str) -> tuple[ForkedService, str]:
     """Start a second replica of a service, and return it with an internal gRPC address that covers both replicas."""
     environ = faulty.platform.environment(service)
-    names = ("http_port", "grpc_port", "internal_grpc_port", "admin_http_port", "admin_grpc_port")
+    names = ("http_port", "grpc_port", "internal_grpc_port", "admin_http_port")
     ports = {name: str(free_port()) for name in names}
     url = f"http://{HOST}:{ports['admin_http_port']}"
     other = ForkedService(service, environ, url, faulty.platform.home.log(f"{service}-other"))

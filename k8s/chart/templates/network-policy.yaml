@@ -124,7 +124,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: operators}}}]
-      ports: [{port: 8121}, {port: 9121}, {port: 8122}, {port: 9122}, {port: 8123}, {port: 9123}, {port: 8124}, {port: 9124}, {port: 8125}, {port: 9125}]
+      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}]
 ---
 # Namespaces labelled dockyard=observers may scrape metrics and receive spans.
 apiVersion: networking.k8s.io/v1

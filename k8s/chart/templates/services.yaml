@@ -89,9 +89,6 @@ spec:
             - {name: internal-grpc, containerPort: {{ $service.ports.internalGrpc }}}
 {{- end }}
             - {name: admin-http, containerPort: {{ $service.ports.adminHttp }}}
-{{- if $service.ports.grpc }}
-            - {name: admin-grpc, containerPort: {{ $service.ports.adminGrpc }}}
-{{- end }}
           securityContext: *restricted
           resources: {requests: {cpu: {{ $service.cpu }}, memory: {{ $service.memory }}}, limits: {memory: {{ $service.memory }}}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
@@ -143,9 +140,6 @@ spec:
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
     - {name: http, port: {{ $service.ports.adminHttp }}, targetPort: admin-http}
-{{- if $service.ports.grpc }}
-    - {name: grpc, port: {{ $service.ports.adminGrpc }}, targetPort: admin-grpc, appProtocol: kubernetes.io/h2c}
-{{- end }}
 {{- if $.Values.podDisruptionBudget.enabled }}
 ---
 apiVersion: policy/v1

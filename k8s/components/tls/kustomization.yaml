@@ -106,7 +106,7 @@ patches:
                 volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
             volumes: [{name: tls, secret: {secretName: tools-tls}}]
   # The gRPC ports no longer use cleartext HTTP/2 (h2c).
-  - target: {kind: Service, name: "(order|payment|inventory|shipping|cart)(-admin)?"}
+  - target: {kind: Service, name: "(order|payment|inventory|shipping|cart)"}
     patch: "- {op: remove, path: /spec/ports/1/appProtocol}"
   - target: {kind: Service, name: "(order|payment|inventory|shipping|cart)-grpc"}
     patch: "- {op: remove, path: /spec/ports/0/appProtocol}"

@@ -1,4 +1,4 @@
-"""Enforcement of gRPC access rules: tokens on the public and admin ports, and service identities on the internal."""
+"""Enforcement of gRPC access rules: tokens on the public port, and service identities on the internal one."""
 
 import hmac
 from collections.abc import Mapping
@@ -18,7 +18,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 async def authorise_client(
     rules: Mapping[str, AccessRule], verifier: TokenVerifier, method: str, context: Context
 ) -> Caller | None:
-    """Check a call on the public or admin port, and return its user, or None if the method allows anyone.
+    """Check a call on the public port, and return its user, or None if the method allows anyone.
 
     Raises:
         UnauthenticatedError: If the token is missing or invalid.

@@ -16,7 +16,7 @@ class AccessRule:
     """The callers that a gRPC method allows. The default allows none.
 
     Attributes:
-        anyone: Any client of the public or admin port, without a token.
+        anyone: Any client of the public port, without a token.
         user_scopes: Users with all of these scopes, or None for no user.
         callers: The services in the setting `CALLERS`, on the internal port.
         peers: The services in the setting `PEERS`, on the internal port.
@@ -29,7 +29,7 @@ class AccessRule:
 
     @property
     def allows_clients(self) -> bool:
-        """Whether the method is served on the public or admin port."""
+        """Whether the method is served on the public port."""
         return self.anyone or self.user_scopes is not None
 
     @property

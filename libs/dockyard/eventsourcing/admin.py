@@ -1,32 +1,23 @@
-"""The admin API, in REST and gRPC, that lists a service's projections and rebuilds their read models."""
+"""The admin API that lists a service's projections and rebuilds their read models."""
 
 from collections.abc import Callable
-from typing import Annotated, Any
+from typing import Annotated
 
-import grpc
 from fastapi import APIRouter, Depends, Path
 from pydantic import Field
 
-from dockyard.auth.grpc_rules import allow_users
-from dockyard.auth.identity import OPERATOR, OPERATOR_READ, current_caller
+from dockyard.auth.identity import current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
 from dockyard.eventsourcing.rebuild import SELECT_PROGRESS, RebuildProgress
-from dockyard.grpc.protobuf_mapping import to_message
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 from dockyard.runtime.request_context import callers_key
 from dockyard.telemetry.logs import get_logger
-from dockyard.v1 import projections_pb2, projections_pb2_grpc
-from dockyard.validation import IDEMPOTENCY_KEY
-
-PROJECTION_SERVICE = projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name
 
 log = get_logger(__name__)
-
-Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class _ProgressOut(ResponseBody):
@@ -57,8 +48,8 @@ class RebuildProgressOut(_ProgressOut):
     )
 
 
-class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
-    """The operators' API for the projections of one service. It is also the gRPC servicer."""
+class ProjectionAdmin:
+    """The operators' API for the projections of one service."""
 
     def __init__(self, get_context: Callable[[], ServiceContext]) -> None:
         self._get_context = get_context
@@ -99,22 +90,6 @@ class ProjectionAdmin(projections_pb2_grpc.ProjectionServiceServicer):
             return RebuildProgressOut.model_validate(await self._rebuild(name, key))
 
         return routes
-
-    @allow_users(OPERATOR_READ)
-    async def ListProjections(  # noqa: N802  (named in the .proto file)
-        self, request: projections_pb2.ListProjectionsRequest, context: Context
-    ) -> projections_pb2.ListProjectionsResponse:
-        """List the read models and their progress."""
-        projections = [projections_pb2.Projection(**item.model_dump()) for item in await self._list()]
-        return projections_pb2.ListProjectionsResponse(projections=projections)
-
-    @allow_users(OPERATOR)
-    async def RebuildProjection(  # noqa: N802  (named in the .proto file)
-        self, request: projections_pb2.RebuildProjectionRequest, context: Context
-    ) -> projections_pb2.RebuildProjectionResponse:
-        """Start or continue the rebuild of a read model."""
-        progress = await self._rebuild(request.name, IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key))
-        return to_message(projections_pb2.RebuildProjectionResponse, progress)
 
     async def _list(self) -> list[ProjectionOut]:
         projections = []

@@ -87,9 +87,8 @@ ServerWithHealth = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 class _Interceptor(grpc.aio.ServerInterceptor):
     """A gRPC interceptor that authorises calls, validates and traces unary ones, and limits streams."""
 
-    def __init__(self, authorise: Authoriser, priority: Priority) -> None:
+    def __init__(self, authorise: Authoriser) -> None:
         self._authorise = authorise
-        self._priority = priority
         self.streams = GrpcStreamLimiter(self._check_access, _abort)
         # Wrapped handlers by method name. They are cached because gRPC looks up the handler for every call.
         self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
@@ -106,7 +105,7 @@ class _Interceptor(grpc.aio.ServerInterceptor):
             wrapped = self.streams.wrap_handler(method, handler, deserializer)
         else:
             wrapped = grpc.unary_unary_rpc_method_handler(
-                _wrap_unary(method, handler.unary_unary, self._check_access, self._priority),
+                _wrap_unary(method, handler.unary_unary, self._check_access),
                 request_deserializer=deserializer,
                 response_serializer=handler.response_serializer,
             )
@@ -117,7 +116,7 @@ class _Interceptor(grpc.aio.ServerInterceptor):
         """Authorise a call, and record its caller in the request context. Only a service can raise the priority."""
         if method.partition("/")[0] not in OPEN_SERVICES:
             caller, request = await self._authorise(method, context), current_request()
-            priority = request.priority if caller and caller.is_service else max(request.priority, self._priority)
+            priority = request.priority if caller and caller.is_service else max(request.priority, Priority.NORMAL)
             set_request_context(replace(request, caller=caller, priority=priority))
 
 
@@ -136,7 +135,7 @@ def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes]
     return deserialize
 
 
-def _wrap_unary(method: str, handler: UnaryHandler, check_access: AccessCheck, priority: Priority) -> UnaryHandler:
+def _wrap_unary(method: str, handler: UnaryHandler, check_access: AccessCheck) -> UnaryHandler:
     duration = metrics.GRPC_DURATION_SECONDS.labels(method)
     # The commands of a batch are validated and rejected individually, by the batch handler.
     is_batch = method.endswith("/ExecuteBatch")
@@ -145,7 +144,7 @@ def _wrap_unary(method: str, handler: UnaryHandler, check_access: AccessCheck, p
     async def wrapped(request: Any, context: Context) -> Any:
         metadata = context.invocation_metadata() or ()
         trace_scope = use_context(new_unsampled_context()) if is_health_check else _server_span(method, metadata)
-        request_context = _build_request_context(metadata, context, priority)
+        request_context = _build_request_context(metadata, context)
         with duration.time(), trace_scope, use_request_context(request_context):
             try:
                 await check_access(method, context)
@@ -199,13 +198,11 @@ def _record_status(method: str, code: str, message: str = "") -> None:
         mark_failed(span, code, message)
 
 
-def _build_request_context(
-    metadata: Iterable[tuple[str, str | bytes]], context: Context, priority: Priority
-) -> RequestContext:
+def _build_request_context(metadata: Iterable[tuple[str, str | bytes]], context: Context) -> RequestContext:
     """Build the request context from a gRPC call's metadata, with the call's timeout as its deadline."""
     # The type stub omits None, which means that the client set no deadline.
     remaining = cast("float | None", context.time_remaining())
-    return parse_request_context(metadata, math.inf if remaining is None else _monotonic() + remaining, priority)
+    return parse_request_context(metadata, math.inf if remaining is None else _monotonic() + remaining)
 
 
 async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
@@ -235,7 +232,6 @@ def create_server(
     add_servicers: ServicerRegistrar,
     authorise: Authoriser,
     connection_options: GrpcServerConnectionOptions = GrpcServerConnectionOptions(),  # noqa: B008  (immutable)
-    priority: Priority = Priority.NORMAL,
     request_bytes_max: int = REQUEST_BYTES_MAX,
 ) -> ServerWithHealth:
     """Create a gRPC server with the health and reflection services. It is not yet bound or started.
@@ -245,13 +241,12 @@ def create_server(
         add_servicers: Registers the servicers on the server.
         authorise: Runs before every call, except health checks and reflection.
         connection_options: Port sharing and the maximum connection age.
-        priority: The priority of calls that do not specify one. A user or an anonymous client can only lower it.
         request_bytes_max: The size limit for a request message.
 
     Returns:
         The server, and an async function that sets its health status to serving (True) or not serving (False).
     """
-    interceptor = _Interceptor(authorise, priority)
+    interceptor = _Interceptor(authorise)
     breakpoint_ms = round(connection_options.breakpoint_seconds * 1000)
     server = grpc.aio.server(
         interceptors=[interceptor],

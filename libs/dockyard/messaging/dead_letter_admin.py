@@ -9,7 +9,7 @@ from typing import Any
 from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
 
 from dockyard.db.database import Database
-from dockyard.errors import InvalidRequestError, NotFoundError
+from dockyard.errors import NotFoundError
 from dockyard.messaging.dead_letter_types import (
     DEAD_LETTERED,
     DEFERRED,
@@ -69,12 +69,12 @@ class DeadLetterAdmin:
     async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
         """Return a page of failed messages (awaiting retry or dead-lettered), oldest first, optionally by state."""
         parked = {DEAD_LETTERED: [True], DEFERRED: [False]}.get(state, [True, False])
-        params = {"after": _parse_id(after or "0"), "parked": parked, "limit": limit}
+        params = {"after": int(after or 0), "parked": parked, "limit": limit}
         return [DeferredMessage(*row) for row in await self._fetch_rows(SELECT_PAGE, params)]
 
     async def list_actions(self, limit: int, before: str) -> Sequence[DeadLetterAuditEntry]:
         """Return a page of the actions that operators have taken on dead letters, newest first."""
-        params = {"before": _parse_id(before or str(ID_MAX)), "limit": limit}
+        params = {"before": int(before or ID_MAX), "limit": limit}
         return [DeadLetterAuditEntry(*row) for row in await self._fetch_rows(SELECT_ACTIONS, params)]
 
     async def retry(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
@@ -90,17 +90,14 @@ class DeadLetterAdmin:
 
         Raises:
             NotFoundError: If there is no dead letter with this id.
-            InvalidRequestError: If `audit_info` has no evidence.
         """
-        if not audit_info.evidence.strip():
-            raise InvalidRequestError("evidence is required to skip a message: explain why no data is lost")
         return await self._apply_action(SKIP, "skip", message_id, audit_info)
 
     async def _apply_action(
         self, statement: TextClause, action_type: str, message_id: str, audit: OperatorAuditInfo
     ) -> DeadLetterAuditEntry:
         params = {
-            "message_id": _parse_id(message_id),
+            "message_id": int(message_id),
             "action_type": action_type,
             "operator": audit.operator,
             "justification": audit.justification,
@@ -114,10 +111,3 @@ class DeadLetterAdmin:
     async def _fetch_rows(self, statement: TextClause, params: Mapping[str, object]) -> Sequence[Any]:
         async with self._database.read() as connection:
             return await connection.execute(statement, params)
-
-
-def _parse_id(value: str) -> int:
-    """Parse a decimal row ID, or raise `InvalidRequestError` if it is malformed or out of range."""
-    if not (value.isascii() and value.isdecimal() and int(value) <= ID_MAX):
-        raise InvalidRequestError(f"{value[:40]!r} is not a valid message id")
-    return int(value)

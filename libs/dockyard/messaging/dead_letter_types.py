@@ -8,11 +8,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from dockyard.errors import InvalidRequestError
-from dockyard.validation import JUSTIFICATION
 
 DEAD_LETTERED, DEFERRED = "dead-lettered", "deferred"
-# Ids come from a 64-bit sequence.
-ID_DIGITS_MAX = 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,24 +58,11 @@ class OperatorAuditInfo:
     """The operator's name, justification and evidence for the audit log when a dead letter is retried or skipped.
 
     The evidence shows that skipping the message loses nothing. A retry needs none.
-
-    Raises:
-        InvalidRequestError: If a field violates its length or pattern constraint.
     """
 
     operator: str
     justification: str
     evidence: str = ""
-
-    def __post_init__(self) -> None:
-        JUSTIFICATION.check("justification", self.justification)
-        if self.evidence:
-            JUSTIFICATION.check("evidence", self.evidence)
-
-
-def is_numeric_id(text: str) -> bool:
-    """Return whether a string has the form of a dead letter id or audit entry id: at most 18 ASCII digits."""
-    return text.isascii() and text.isdecimal() and len(text) <= ID_DIGITS_MAX
 
 
 def validate_state(state: str) -> str:

@@ -1,4 +1,4 @@
-"""The REST admin API for listing, retrying and skipping dead letters. Services share these routes."""
+"""The admin API for listing, retrying and skipping dead letters. Services share these routes."""
 
 from collections.abc import Callable
 from datetime import datetime
@@ -21,7 +21,6 @@ from dockyard.messaging.dead_letter_types import (
     DEAD_LETTERED,
     DEFERRED,
     OperatorAuditInfo,
-    is_numeric_id,
     validate_state,
 )
 from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID
@@ -126,7 +125,9 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
     ) -> DeferredMessagePageOut:
         """List the broker messages that the service has received but not yet applied, oldest first."""
         items = await get_admin().list_messages(
-            validate_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_numeric_id)
+            validate_state(state),
+            page_size,
+            decode_page_token(page_token, "messages", state, is_key=MESSAGE_ID.is_valid),
         )
         after = items[-1].message_id if len(items) == page_size else ""
         return DeferredMessagePageOut(
@@ -139,7 +140,7 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
     ) -> DeadLetterAuditPageOut:
         """List the operators' retries and skips of dead letters, newest first."""
         items = await get_admin().list_actions(
-            page_size, decode_page_token(page_token, "message-actions", is_key=is_numeric_id)
+            page_size, decode_page_token(page_token, "message-actions", is_key=MESSAGE_ID.is_valid)
         )
         before = items[-1].action_id if len(items) == page_size else ""
         return DeadLetterAuditPageOut(

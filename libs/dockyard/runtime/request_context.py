@@ -135,14 +135,9 @@ def parse_priority(urgency: str) -> Priority:
     return min(Priority, key=lambda priority: abs(priority - int(match[1])))
 
 
-def parse_request_context(
-    headers: Iterable[tuple[str, str | bytes]], deadline: float, priority: Priority
-) -> RequestContext:
-    """Build a request's context (deadline, priority, attempt number) from the headers that another service sent.
-
-    `priority` is the default for calls that have no priority header.
-    """
-    attempt = 1
+def parse_request_context(headers: Iterable[tuple[str, str | bytes]], deadline: float) -> RequestContext:
+    """Build a request's context (deadline, priority, attempt number) from the headers that another service sent."""
+    attempt, priority = 1, Priority.NORMAL
     for name, value in headers:
         if name == PRIORITY_HEADER:
             priority = parse_priority(str(value))

@@ -193,7 +193,6 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     admin_http_port: int = Field(
         ge=1, le=65535, description="Port of `/metrics` and the admin REST API. Do not expose it to clients."
     )
-    admin_grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the admin gRPC API. 0 disables it.")
     internal_grpc_port: int = Field(
         default=0,
         ge=0,

@@ -1,4 +1,4 @@
-"""A service's gRPC servicers, and their distribution over the public, admin and internal ports."""
+"""A service's gRPC servicers, and their distribution over the public and internal ports."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -9,7 +9,6 @@ from dockyard.auth.grpc_guards import authorise_client, authorise_service
 from dockyard.auth.grpc_rules import find_undeclared_methods, read_rules
 from dockyard.auth.tokens import TokenVerifier
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Authoriser, ServerWithHealth, create_server
-from dockyard.runtime.request_context import Priority
 from dockyard.runtime.settings import ServiceSettings
 
 
@@ -20,7 +19,6 @@ class DeclaredServicer:
     name: str
     create: Callable[[], Any]
     register: Callable[[Any, Any], None]
-    is_admin: bool
 
 
 class GrpcApis:
@@ -39,32 +37,24 @@ class GrpcApis:
         """Yield the name of each method that does not declare an access rule."""
         return find_undeclared_methods(self._all_rules)
 
-    def create_client_server(self, *, admin: bool) -> ServerWithHealth:
-        """Create the server of the public or the admin port, which authenticates users."""
-        served = [
-            item
-            for item, rules in self._rules.items()
-            if item.is_admin is admin and any(rule.allows_clients for rule in rules.values())
-        ]
+    def create_public_server(self) -> ServerWithHealth:
+        """Create the server of the public port, which authenticates users."""
+        served = [item for item, rules in self._rules.items() if any(rule.allows_clients for rule in rules.values())]
         authorise = partial(authorise_client, self._all_rules, self._verifier)
-        return self._create_server(served, authorise, Priority.CRITICAL if admin else Priority.NORMAL)
+        return self._create_server(served, authorise, REQUEST_BYTES_MAX)
 
     def create_internal_server(self) -> ServerWithHealth:
         """Create the server of the internal port, which authenticates other services."""
         served = [item for item, rules in self._rules.items() if any(rule.allows_services for rule in rules.values())]
         authorise = partial(authorise_service, self._all_rules, self._settings)
-        return self._create_server(served, authorise, Priority.NORMAL, BATCH_REQUEST_BYTES_MAX)
+        return self._create_server(served, authorise, BATCH_REQUEST_BYTES_MAX)
 
     def _create_server(
-        self,
-        served: Sequence[DeclaredServicer],
-        authorise: Authoriser,
-        priority: Priority,
-        request_bytes_max: int = REQUEST_BYTES_MAX,
+        self, served: Sequence[DeclaredServicer], authorise: Authoriser, request_bytes_max: int
     ) -> ServerWithHealth:
         def register_all(server: Any) -> None:
             for item in served:
                 item.register(self._servicers[item], server)
 
         names, options = [item.name for item in served], self._settings.grpc_connection_options
-        return create_server(names, register_all, authorise, options, priority, request_bytes_max)
+        return create_server(names, register_all, authorise, options, request_bytes_max)

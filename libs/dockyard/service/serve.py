@@ -82,7 +82,6 @@ class ServiceComponents:
         app: The public HTTP application.
         admin_app: The HTTP application for operators, on its own port.
         grpc: The gRPC server for clients, if any.
-        admin_grpc: The gRPC server for operators, on its own port, if any.
         internal_grpc: The gRPC server for other services, on its own port, if any.
         background_tasks: Tasks that run until shutdown and are restarted if they stop.
         release_waiters: Called at shutdown to wake long-polling requests, so that they do not delay it.
@@ -92,7 +91,6 @@ class ServiceComponents:
     app: FastAPI
     admin_app: FastAPI
     grpc: GrpcServer | None = None
-    admin_grpc: GrpcServer | None = None
     internal_grpc: GrpcServer | None = None
     background_tasks: Sequence[BackgroundTask] = ()
     release_waiters: Callable[[], None] = lambda: None
@@ -307,7 +305,7 @@ async def _delay_shutdown(
 
 async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
     """Hand the listening ports over to the replacement process without resetting connections not yet accepted."""
-    grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port, settings.internal_grpc_port) if port]
+    grpc_ports = [port for port in (settings.grpc_port, settings.internal_grpc_port) if port]
     for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
         hand_over_port(port)
     for listener in sockets:
@@ -325,7 +323,6 @@ async def _start_grpc_servers(
     started = []
     for grpc_server, port in (
         (components.grpc, settings.grpc_port),
-        (components.admin_grpc, settings.admin_grpc_port),
         (components.internal_grpc, settings.internal_grpc_port),
     ):
         if grpc_server is not None and port:

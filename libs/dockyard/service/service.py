@@ -21,7 +21,7 @@ from dockyard.choreography.runner import RuleRunner
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.db.schema import check_schema, require_migrations
 from dockyard.errors import StartupError
-from dockyard.eventsourcing.admin import PROJECTION_SERVICE, ProjectionAdmin
+from dockyard.eventsourcing.admin import ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.eventsourcing.history_api import history_router
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
@@ -31,7 +31,6 @@ from dockyard.eventsourcing.repository import Repository
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
-from dockyard.messaging.dead_letters_grpc import MESSAGE_SERVICE, DeadLetterServicer
 from dockyard.messaging.dead_letters_http import dead_letter_router
 from dockyard.messaging.service_messaging import ServiceMessaging
 from dockyard.messaging.subscriptions import (
@@ -67,7 +66,6 @@ from dockyard.runtime.batching import LingerPolicy
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.settings import ServiceSettings
-from dockyard.saga.admin.grpc_api import TRANSACTION_SERVICE, TransactionServicer
 from dockyard.saga.admin.http_api import transaction_router
 from dockyard.saga.admin.types import TransactionSource
 from dockyard.saga.builder import Saga
@@ -77,11 +75,8 @@ from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
 from dockyard.service.grpc_apis import DeclaredServicer, GrpcApis
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, exit_if_run_directly
 from dockyard.transaction import Transaction
-from dockyard.v1 import projections_pb2_grpc
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
-from dockyard.v1.messages_pb2_grpc import add_MessageServiceServicer_to_server
 from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
-from dockyard.v1.transactions_pb2_grpc import add_TransactionServiceServicer_to_server
 
 S = typing_extensions.TypeVar("S", bound=ServiceSettings, default=ServiceSettings)
 T = TypeVar("T")
@@ -164,7 +159,7 @@ class Service(Generic[S]):
         self.choreography_rules: Sequence[Rule] = ()
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
-        self._serve_dead_letters()
+        self.admin_app.include_router(dead_letter_router(lambda: DeadLetterAdmin(self.context.database)))
         self.resource(self._reset_load_protection)
         declare_failpoints(*commit_failpoints(name))
 
@@ -358,12 +353,6 @@ class Service(Generic[S]):
         self.add_servicer(
             COORDINATOR_SERVICE, lambda: OutcomeServicer(running().outcomes), add_CoordinatorServiceServicer_to_server
         )
-        self.add_servicer(
-            TRANSACTION_SERVICE,
-            lambda: TransactionServicer(running().admin),
-            add_TransactionServiceServicer_to_server,
-            admin=True,
-        )
         return Coordinator(compiled, running)
 
     @property
@@ -478,8 +467,6 @@ class Service(Generic[S]):
     def _projection_admin(self) -> ProjectionAdmin:
         admin = ProjectionAdmin(lambda: self.context)
         self.admin_app.include_router(admin.create_router())
-        register = projections_pb2_grpc.add_ProjectionServiceServicer_to_server
-        self.add_servicer(PROJECTION_SERVICE, lambda: admin, register, admin=True)
         return admin
 
     def choreography(self, rules: Sequence[Rule], *, coordinator: str = "") -> None:
@@ -560,9 +547,7 @@ class Service(Generic[S]):
         self.resource(install)
         self.app.add_middleware(EarlyRejectionMiddleware, reject_early)
 
-    def add_servicer(
-        self, name: str, create: Callable[[], Any], register: Callable[[Any, Any], None], *, admin: bool = False
-    ) -> None:
+    def add_servicer(self, name: str, create: Callable[[], Any], register: Callable[[Any, Any], None]) -> None:
         """Serve a gRPC service, with health checks, reflection, tracing and error mapping.
 
         Each method declares an access rule, with the decorators of `dockyard.auth`. The servicer is served on the
@@ -572,9 +557,8 @@ class Service(Generic[S]):
             name: The full name of the gRPC service, such as `travel.v1.TripService`.
             create: The servicer's class, or a function that returns the servicer. It is called at startup.
             register: The generated function `add_…Servicer_to_server`.
-            admin: Use the admin port instead of the public one.
         """
-        self._servicers.append(DeclaredServicer(name, create, register, admin))
+        self._servicers.append(DeclaredServicer(name, create, register))
 
     @asynccontextmanager
     async def running(
@@ -643,8 +627,7 @@ class Service(Generic[S]):
             yield ServiceComponents(
                 app=self.app,
                 admin_app=self.admin_app,
-                grpc=grpc_apis.create_client_server(admin=False),
-                admin_grpc=grpc_apis.create_client_server(admin=True),
+                grpc=grpc_apis.create_public_server(),
                 internal_grpc=grpc_apis.create_internal_server(),
                 background_tasks=context.tasks,
                 release_waiters=release_waiters,
@@ -670,13 +653,6 @@ class Service(Generic[S]):
 
     def _create_grpc_apis(self, context: ServiceContext) -> GrpcApis:
         return GrpcApis(self._servicers, context.settings, self.app.state.token_verifier)
-
-    def _serve_dead_letters(self) -> None:
-        admin = self.resource(lambda context: DeadLetterAdmin(context.database))
-        self.admin_app.include_router(dead_letter_router(admin))
-        self.add_servicer(
-            MESSAGE_SERVICE, lambda: DeadLetterServicer(admin()), add_MessageServiceServicer_to_server, admin=True
-        )
 
     async def _reset_load_protection(self, context: ServiceContext) -> None:
         """Give a new run its own rate limiter and admission controller."""

@@ -74,7 +74,6 @@ def _service_values(deployment: Deployment, service: DeployedService) -> dict[st
             "grpc": spec.grpc_port,
             "internalGrpc": spec.internal_grpc_port,
             "adminHttp": spec.admin_http_port,
-            "adminGrpc": spec.admin_grpc_port,
         },
         "env": env,
         "developmentEnv": {name: value for name, value in development.items() if env.get(name) != value},

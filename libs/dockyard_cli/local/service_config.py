@@ -14,7 +14,7 @@ PORT_OFFSET_MAX = 50_000
 FREE_OFFSET_MAX = 23_000
 # Instances whose offsets differ by at least this much share no ports.
 PORT_OFFSET_STEP = 40
-PORT_SETTINGS = ("http_port", "admin_http_port", "grpc_port", "admin_grpc_port", "internal_grpc_port")
+PORT_SETTINGS = ("http_port", "admin_http_port", "grpc_port", "internal_grpc_port")
 
 
 def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
@@ -49,16 +49,9 @@ def with_replicas(services: Mapping[str, ServiceSpec], ports: Mapping[str, Seque
     }
 
 
-def _with_ports(
-    service: ServiceSpec, http: int, admin_http: int, grpc: int, admin_grpc: int, internal_grpc: int
-) -> ServiceSpec:
+def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, internal_grpc: int) -> ServiceSpec:
     return replace(
-        service,
-        http_port=http,
-        admin_http_port=admin_http,
-        grpc_port=grpc,
-        admin_grpc_port=admin_grpc,
-        internal_grpc_port=internal_grpc,
+        service, http_port=http, admin_http_port=admin_http, grpc_port=grpc, internal_grpc_port=internal_grpc
     )
 
 

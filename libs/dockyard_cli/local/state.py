@@ -15,7 +15,7 @@ from dockyard_cli.local.options import ClusterNodePorts
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class PersistentPortsAndSecrets:
     console_port: int = 0
     # The nodes of `dockyard up --ha`. etcd stores their addresses, so they do not move with the port offset.
     cluster_nodes: tuple[ClusterNodePorts, ...] = ()
-    # Ports of each additional replica: HTTP, admin HTTP, gRPC, admin gRPC and internal gRPC.
+    # Ports of each additional replica: HTTP, admin HTTP, gRPC and internal gRPC.
     replica_ports: dict[str, list[int]] = field(default_factory=dict)
     # Passwords of the database roles, by service.
     role_passwords: dict[str, str] = field(default_factory=dict, repr=False)
@@ -110,7 +110,7 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
         HostEnvironmentError: If the file is unreadable or corrupt.
     """
     try:
-        return msgspec.json.decode(home.state.read_bytes(), type=RecordedPlatformState)
+        return _upgrade(msgspec.json.decode(home.state.read_bytes(), type=RecordedPlatformState))
     except FileNotFoundError:
         return RecordedPlatformState()
     except PermissionError:
@@ -128,6 +128,14 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
             f"{home.state} is corrupt ({error}) and contains the database passwords: "
             f"restore it, or choose another directory with --home"
         ) from None
+
+
+def _upgrade(state: RecordedPlatformState) -> RecordedPlatformState:
+    """Convert a state of format 1, in which the fourth of a replica's five ports was that of an admin gRPC API."""
+    if state.format != 1:
+        return state
+    ports = {name: [*old[:3], *old[4:]] for name, old in state.persistent.replica_ports.items()}
+    return replace(state, format=FORMAT_VERSION, persistent=replace(state.persistent, replica_ports=ports))
 
 
 def save(home: PlatformHomeDirectory, state: RecordedPlatformState) -> None:

@@ -44,11 +44,6 @@ _ADMIN = {
     **_allow(READER, "GET /v1/messages", "GET /v1/messages/actions"),
     **_allow(OPERATOR, "POST /v1/messages/{message_id}/retry", "POST /v1/messages/{message_id}/skip"),
 }
-_ADMIN_GRPC = {
-    **_GRPC_TOOLS,
-    **_allow(READER, *_methods("dockyard.v1.MessageService", "ListMessages ListMessageActions")),
-    **_allow(OPERATOR, *_methods("dockyard.v1.MessageService", "RetryMessage SkipMessage")),
-}
 _PARTICIPANT = {**_HEALTH, "GET /v1/transactions/{transaction_id}/trail": READER}
 _PARTICIPANT_INTERNAL = {
     **_GRPC_TOOLS,
@@ -58,7 +53,7 @@ _PARTICIPANT_INTERNAL = {
 _OWN_ORDER, _OWN_ACCOUNT = Rule("owner", "staff:orders"), Rule("owner", "staff:payments")
 _CATALOGUE, _PAYMENTS = Rule("user", "staff:catalogue"), Rule("user", "staff:payments")
 _CARRIERS, _DISPATCH = Rule("user", "staff:carriers"), Rule("user", "staff:dispatch")
-_ORDERS, _TRANSACTIONS = "shop.order.v1.OrderService", "dockyard.v1.TransactionService"
+_ORDERS = "shop.order.v1.OrderService"
 _INVENTORY, _PAYMENT = "shop.inventory.v1.InventoryService", "shop.payment.v1.PaymentService"
 _SHIPPING = "shop.shipping.v1.ShippingService"
 _STOCK_METHODS = _methods(_INVENTORY, "CreateProducts GetProduct ListProducts ReceiveStock DeductStock Restock")
@@ -96,15 +91,6 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
             for act in ("retry", "skip", "compensate", "close")
         },
     },
-    ("order", "admin gRPC"): {
-        **_ADMIN_GRPC,
-        "dockyard.v1.ProjectionService/ListProjections": READER,
-        "dockyard.v1.ProjectionService/RebuildProjection": OPERATOR,
-        **_allow(READER, *_methods(_TRANSACTIONS, "ListTransactions GetTransaction GetTimeline ListOperatorActions")),
-        **_allow(
-            OPERATOR, *_methods(_TRANSACTIONS, "RetryTransaction SkipStep CompensateTransaction CloseTransaction")
-        ),
-    },
     ("order", "internal gRPC"): {
         **_GRPC_TOOLS,
         **_allow(
@@ -123,7 +109,6 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(Rule("user"), *_methods("shop.cart.v1.CartService", "GetCart EditCart CheckoutCart")),
     },
     ("cart", "admin HTTP"): _ADMIN,
-    ("cart", "admin gRPC"): _ADMIN_GRPC,
     ("cart", "internal gRPC"): _GRPC_TOOLS,
     ("inventory", "HTTP"): {
         **_PARTICIPANT,
@@ -166,5 +151,4 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **{f"POST /v1/charges/{{charge_id}}/{act}": Rule("api key") for act in ("refunds", "captures", "voids")},
     },
     **{(name, "admin HTTP"): _ADMIN for name in (*PARTICIPANTS, "psp")},
-    **{(name, "admin gRPC"): _ADMIN_GRPC for name in PARTICIPANTS},
 }

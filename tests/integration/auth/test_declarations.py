@@ -12,8 +12,8 @@ from dockyard import Service
 from dockyard.auth import Caller, allow_anyone, allow_users, anonymous, authenticate
 from dockyard.db import migrate
 from dockyard.errors import StartupError
-from dockyard.eventsourcing.admin import PROJECTION_SERVICE
-from dockyard.v1 import projections_pb2_grpc
+from dockyard.saga.outcome_service import COORDINATOR_SERVICE
+from dockyard.v1 import coordination_pb2_grpc
 from tests.conftest import DatabaseFactory
 from tests.running_service import run_service
 
@@ -87,26 +87,24 @@ async def test_rule_can_come_from_a_router_a_dependency_or_another_scheme(url: s
     assert [response.status_code for response in responses] == [401, 401, 401, 200]
 
 
-class WithInheritedMethod(projections_pb2_grpc.ProjectionServiceServicer):
+class WithInheritedMethod(coordination_pb2_grpc.CoordinatorServiceServicer):
     @allow_anyone
-    async def ListProjections(self, request: Any, context: Any) -> Any:
+    async def Resolve(self, request: Any, context: Any) -> Any:
         pass
 
 
 class WithUndeclaredMethod(WithInheritedMethod):
-    async def RebuildProjection(self, request: Any, context: Any) -> Any:
+    async def ListEnded(self, request: Any, context: Any) -> Any:
         pass
 
 
-@pytest.mark.parametrize(("servicer", "admin"), [(WithInheritedMethod, False), (WithUndeclaredMethod, True)])
-async def test_undeclared_grpc_method_stops_the_startup(url: str, servicer: Callable[[], Any], admin: bool) -> None:
+@pytest.mark.parametrize("servicer", [WithInheritedMethod, WithUndeclaredMethod])
+async def test_undeclared_grpc_method_stops_the_startup(url: str, servicer: Callable[[], Any]) -> None:
     service = Service("lamps")
-    register = projections_pb2_grpc.add_ProjectionServiceServicer_to_server
-    service.add_servicer(PROJECTION_SERVICE, servicer, register, admin=admin)
+    register = coordination_pb2_grpc.add_CoordinatorServiceServicer_to_server
+    service.add_servicer(COORDINATOR_SERVICE, servicer, register)
 
-    with pytest.raises(
-        StartupError, match=f"no access rule for {PROJECTION_SERVICE}/RebuildProjection: add the decorator"
-    ):
+    with pytest.raises(StartupError, match=f"no access rule for {COORDINATOR_SERVICE}/ListEnded: add the decorator"):
         async with run_service(service, url):
             pass
 

@@ -115,15 +115,10 @@ async def test_client_sends_the_first_secret_of_its_pair(url: str) -> None:
         assert hotels.context.grpc_client("flights").metadata == secret(FLIGHTS_SECRET)
 
 
-async def test_public_and_admin_ports_have_no_participant_or_coordinator_service(url: str) -> None:
-    async with (
-        run_service(declare_hotels(), url, **SETTINGS) as hotels,
-        hotels.grpc("public") as public,
-        hotels.grpc("admin") as admin,
-    ):
+async def test_public_port_has_no_participant_or_coordinator_service(url: str) -> None:
+    async with run_service(declare_hotels(), url, **SETTINGS) as hotels, hotels.grpc("public") as public:
         for credentials in (secret(NEW_SECRET), metadata("ada", "staff", "operator")):
             assert await call_all(public, credentials) == ["UNIMPLEMENTED"] * 5
-            assert await call_all(admin, credentials) == ["UNIMPLEMENTED"] * 5
 
 
 def write_certificate(directory: Path, authority: str, name: str) -> CertificateStore:

@@ -1,19 +1,13 @@
 """The admin API: lists, timelines, and operators' actions with their evidence and audit log."""
 
 import asyncio
-from typing import Any
 
-import grpc
-import pytest
-from google.protobuf.json_format import MessageToDict
 from sqlalchemy import literal, select
 
 from dockyard import RejectedError, UnavailableError
 from dockyard.telemetry import restore_context, use_context
-from dockyard.v1 import transactions_pb2 as pb
-from dockyard.v1.transactions_pb2_grpc import TransactionServiceStub
 from tests.integration.coordinator.trips import BROKEN, FakeParticipant, Trips
-from tests.tokens import bearer, metadata
+from tests.tokens import bearer
 
 CONFIRMED = ["award", "confirm 200 2030 20"]
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
@@ -158,6 +152,9 @@ async def test_only_one_of_concurrent_retries_succeeds(trips: Trips, hotels: Fak
 async def test_invalid_request_is_not_audited(trips: Trips) -> None:
     assert await trips.act("retry", "trip_404", justification=" ") == "invalid-request"
     assert await trips.act("skip", "trip_404") == "invalid-request"
+    assert await trips.act("skip", "trip_404", evidence="ticket 7", step="no step") == "invalid-request"
+    assert await trips.act("close", "trip_404", evidence=" ") == "invalid-request"
+    assert await trips.act("retry", "trip 404") == "invalid-request"
     assert await trips.act("retry", "trip_404") == "not-found"
 
     assert await audit_log(trips) == ["retry rejected: not-found"]
@@ -305,33 +302,22 @@ async def test_timeline_marks_a_participant_that_does_not_respond(trips: Trips, 
     assert (last.service, last.kind) == ("hotels", "unavailable")
 
 
-async def test_grpc_api_is_equivalent(trips: Trips, hotels: FakeParticipant) -> None:
+async def test_audit_log_has_rejected_actions_and_is_paged(trips: Trips, hotels: FakeParticipant) -> None:
     trip_id = await trips.park_at(hotels, "confirm reserve-room", trips.tcc)
-    audit: dict[str, Any] = {"transaction_id": trip_id, "justification": "the hotel was down"}
-    olga = metadata("olga", "operator")
+    (listed,) = (await trips.get(state="parked"))["transactions"]
+    timeline = await trips.get(f"/{trip_id}/timeline")
 
-    async with trips.grpc("admin") as channel:
-        stub = TransactionServiceStub(channel)
-        (listed,) = (
-            await stub.ListTransactions(pb.ListTransactionsRequest(state="parked"), metadata=olga)
-        ).transactions
-        timeline = await stub.GetTimeline(pb.GetTimelineRequest(transaction_id=trip_id), metadata=olga)
-        for call in (
-            stub.CompensateTransaction(pb.CompensateTransactionRequest(idempotency_key="k1", **audit), metadata=olga),
-            stub.CloseTransaction(pb.CloseTransactionRequest(idempotency_key="k2", **audit), metadata=olga),
-            stub.SkipStep(pb.SkipStepRequest(idempotency_key="k3", evidence="ticket 7", **audit), metadata=olga),
-        ):
-            with pytest.raises(grpc.aio.AioRpcError):
-                await call
-        retried = await stub.RetryTransaction(pb.RetryTransactionRequest(idempotency_key="k4", **audit), metadata=olga)
-        detail = await stub.GetTransaction(pb.GetTransactionRequest(transaction_id=trip_id), metadata=olga)
-        page = await stub.ListOperatorActions(pb.ListOperatorActionsRequest(page_size=3), metadata=olga)
+    await trips.act("compensate", trip_id)
+    await trips.act("close", trip_id)
+    await trips.act("skip", trip_id, evidence="ticket 7")
+    await trips.act("retry", trip_id)
+    first = await trips.get("/actions", page_size=3)
+    second = await trips.get("/actions", page_size=3, page_token=first["next_page_token"])
 
-    assert (listed.kind, listed.skippable[0]) == ("book-trip-tcc", "confirm-room")
-    assert (timeline.state, list(MessageToDict(timeline.holds[0]))) == ("parked", ["description", "service", "since"])
-    assert {action.outcome for action in detail.actions} == {
-        *("resumed", "rejected: pivot-reached", "rejected: steps-outstanding", "rejected: evidence-contradicted")
-    }
-    assert {action.operator for action in detail.actions} == {"olga"}
-    assert (page.actions[0], len(page.actions), bool(page.next_page_token)) == (retried.action, 3, True)
-    assert await trips.act("retry", trip_id, "k4") == "resumed", "the same key is a duplicate over REST"
+    assert (listed["kind"], listed["skippable"][0]) == ("book-trip-tcc", "confirm-room")
+    assert (timeline["state"], timeline["holds"][0]["until"]) == ("parked", None)
+    assert [[action["outcome"] for action in page["actions"]] for page in (first, second)] == [
+        ["resumed", "rejected: evidence-contradicted", "rejected: steps-outstanding"],
+        ["rejected: pivot-reached"],
+    ]
+    assert (await trips.get(f"/{trip_id}"))["actions"] == [*first["actions"], *second["actions"]]

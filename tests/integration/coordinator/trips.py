@@ -277,7 +277,7 @@ class Trips(Script):
         return self.sagas._running().outcomes
 
     @asynccontextmanager
-    async def grpc(self, listener: Literal["public", "admin", "internal"]) -> AsyncIterator[grpc.aio.Channel]:
+    async def grpc(self, listener: Literal["public", "internal"]) -> AsyncIterator[grpc.aio.Channel]:
         running = RunningService(self.service, self.service.context, "", self.admin, self.admin)
         async with running.grpc(listener) as channel:
             yield channel

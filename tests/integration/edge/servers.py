@@ -13,7 +13,6 @@ from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import Authoriser, create_server
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
-from dockyard.service.serve import ServiceComponents
 from tests.tokens import allow_all
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -56,20 +55,6 @@ async def serve_grpc(
     try:
         async with create_channel(f"127.0.0.1:{port}") as peer:
             yield f"127.0.0.1:{port}", peer
-    finally:
-        await server.stop(0)
-
-
-@asynccontextmanager
-async def serve_admin(components: ServiceComponents) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """Run a service's admin APIs, and yield an HTTP client and a gRPC channel for them."""
-    assert components.admin_grpc is not None
-    server, _ = components.admin_grpc
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    try:
-        async with serve_http(components.admin_app) as client, create_channel(f"127.0.0.1:{port}") as peer:
-            yield client, peer
     finally:
         await server.stop(0)
 

@@ -1,22 +1,20 @@
-"""Tests of `dockyard rebuild-projection`, and of the REST and gRPC admin APIs that rebuild a projection."""
+"""Tests of `dockyard rebuild-projection`, and of the admin API that rebuilds a projection."""
 
 import asyncio
 import json
 from collections.abc import AsyncIterator
 
 import asyncpg
-import grpc
 import httpx
 import pytest_asyncio
 
 from dockyard.db import migrate
-from dockyard.v1 import projections_pb2, projections_pb2_grpc
 from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.integration.eventsourcing.trips import TripService, run_trips
 from tests.integration.local.test_platform_cli import clean_environ
-from tests.tokens import ISSUER, bearer, metadata
+from tests.tokens import ISSUER, bearer
 
 COMMAND_TIMEOUT_SECONDS = 60
 
@@ -75,18 +73,3 @@ async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
     finally:
         await reader.close()
     assert (code, json.loads(stderr)["error"]["code"]) == (1, "rebuild-running")
-
-
-async def test_rebuild_is_available_over_grpc(trips: TripService) -> None:
-    operator = metadata("olga", "operator")
-    server, _ = trips.context.get(trips.service._create_grpc_apis).create_client_server(admin=True)
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
-        stub = projections_pb2_grpc.ProjectionServiceStub(channel)
-        request = projections_pb2.RebuildProjectionRequest(name="counts", idempotency_key="a-run")
-        while not (await stub.RebuildProjection(request, metadata=operator)).is_done:
-            pass
-        listed = await stub.ListProjections(projections_pb2.ListProjectionsRequest(), metadata=operator)
-    await server.stop(0)
-    assert [(item.name, item.position) for item in listed.projections] == [("trip_view", 0), ("counts", 1)]

@@ -1,19 +1,16 @@
-"""Tests of listing, retrying and skipping dead letters, over REST and gRPC."""
+"""Tests of listing, retrying and skipping dead letters."""
 
 import asyncpg
 import pytest
 import pytest_asyncio
 
-from dockyard.errors import InvalidRequestError, NotFoundError
-from dockyard.grpc.client import call_unary
+from dockyard.errors import NotFoundError
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letter_types import DEAD_LETTERED, DEFERRED, OperatorAuditInfo
-from dockyard.v1 import messages_pb2, messages_pb2_grpc
-from tests.integration.edge.servers import serve_admin
+from tests.integration.edge.servers import serve_http
 from tests.integration.messaging.conftest import ServiceFactory
 from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events
-from tests.tokens import bearer, metadata
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.tokens import bearer
 
 WITHOUT_EVIDENCE = OperatorAuditInfo("ada", "the bug is fixed")
 WITH_EVIDENCE = OperatorAuditInfo("ada", "the event is obsolete", "ticket 7")
@@ -67,18 +64,11 @@ async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
     ]
 
 
-async def test_actions_require_a_dead_letter_and_a_reason(admin: DeadLetterAdmin) -> None:
-    (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
+async def test_actions_require_a_dead_letter(admin: DeadLetterAdmin) -> None:
     (deferred, _) = await admin.list_messages(DEFERRED, 10, "")
     for message_id in (deferred.message_id, "999"):
         with pytest.raises(NotFoundError):
             await admin.skip(message_id, WITH_EVIDENCE)
-    with pytest.raises(InvalidRequestError, match="evidence"):
-        await admin.skip(dead_letter.message_id, WITHOUT_EVIDENCE)
-    with pytest.raises(InvalidRequestError, match="is not a valid message id"):
-        await admin.retry("e02", WITHOUT_EVIDENCE)
-    with pytest.raises(InvalidRequestError, match="justification"):
-        OperatorAuditInfo("ada", " ")
     assert await admin.list_actions(10, "") == []
 
 
@@ -90,45 +80,39 @@ INSERT_DEAD_LETTERS = """
 """
 
 
-async def test_a_service_serves_dead_letters_over_rest_and_grpc(new_service: ServiceFactory) -> None:
+async def test_a_service_serves_dead_letters_on_its_admin_port(new_service: ServiceFactory) -> None:
     service, settings = await new_service("hotels")
     await _execute(settings.database_url, INSERT_DEAD_LETTERS)
-    async with service.process.build(settings) as components, serve_admin(components) as (http, channel):
+    async with service.process.build(settings) as components, serve_http(components.admin_app) as http:
         http.headers.update(bearer("ada", "operator"))
-        ada, omar = metadata("ada", "operator"), metadata("omar", "operator")
-        listed = (await http.get("/v1/messages", params={"state": DEAD_LETTERED, "page_size": 2})).json()
-        assert [item["event_id"] for item in listed["messages"]] == ["e1", "e2"]
-        stub = messages_pb2_grpc.MessageServiceStub(channel)
-        rest = await call_unary(
-            stub.ListMessages,
-            messages_pb2.ListMessagesRequest(state=DEAD_LETTERED, page_token=listed["next_page_token"]),
-            WAIT_TIMEOUT_SECONDS,
-            ada,
-        )
-        assert [item.event_id for item in rest.messages] == ["e3"]
-        first, second, third = [*(item["message_id"] for item in listed["messages"]), rest.messages[0].message_id]
+        omar, reader = bearer("omar", "operator"), bearer("rita", "operator:read")
+        query: dict[str, str | int] = {"state": DEAD_LETTERED, "page_size": 2}
+        listed = (await http.get("/v1/messages", params=query)).json()
+        rest = (await http.get("/v1/messages", params=query | {"page_token": listed["next_page_token"]})).json()
+        assert [[item["event_id"] for item in page["messages"]] for page in (listed, rest)] == [["e1", "e2"], ["e3"]]
+        first, second, third = [f"/v1/messages/{item['message_id']}" for item in listed["messages"] + rest["messages"]]
         reason = {"justification": "fixed"}
-        assert (await http.post(f"/v1/messages/{first}/skip", json=reason)).status_code == 422
-        skipped = await http.post(f"/v1/messages/{first}/skip", json={**reason, "evidence": "7"})
-        assert skipped.json()["action_type"] == "skip"
-        reader = bearer("rita", "operator:read")
-        assert (await http.post(f"/v1/messages/{second}/retry", json=reason, headers=reader)).status_code == 403
-        assert (await http.post(f"/v1/messages/{second}/retry", json=reason)).json()["action_type"] == "retry"
-        skip = messages_pb2.SkipMessageRequest(message_id=third, **reason, evidence="8")
-        await call_unary(stub.SkipMessage, skip, WAIT_TIMEOUT_SECONDS, omar)
-        retry = messages_pb2.RetryMessageRequest(message_id=third, **reason)
-        with pytest.raises(NotFoundError):
-            await call_unary(stub.RetryMessage, retry, WAIT_TIMEOUT_SECONDS, omar)
-        response = await call_unary(
-            stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), WAIT_TIMEOUT_SECONDS, ada
-        )
-        assert [(item.action_type, item.operator, item.evidence) for item in response.actions] == [
+
+        for path, body in (
+            (f"{first}/skip", reason),
+            (f"{first}/skip", {**reason, "evidence": " "}),
+            (f"{first}/retry", {"justification": " "}),
+            ("/v1/messages/e1/retry", reason),
+            (f"/v1/messages/{2**63}/retry", reason),
+        ):
+            assert (await http.post(path, json=body)).status_code == 422, (path, body)
+        assert (await http.post(f"{second}/retry", json=reason, headers=reader)).status_code == 403
+
+        assert (await http.post(f"{first}/skip", json={**reason, "evidence": "7"})).json()["action_type"] == "skip"
+        assert (await http.post(f"{second}/retry", json=reason)).json()["action_type"] == "retry"
+        assert (await http.post(f"{third}/skip", json={**reason, "evidence": "8"}, headers=omar)).is_success
+        assert (await http.post(f"{third}/retry", json=reason)).status_code == 404
+        actions = (await http.get("/v1/messages/actions", headers=reader)).json()["actions"]
+        assert [(item["action_type"], item["operator"], item["evidence"]) for item in actions] == [
             ("skip", "omar", "8"),
             ("retry", "ada", ""),
             ("skip", "ada", "7"),
         ]
-        actions = (await http.get("/v1/messages/actions", headers=reader)).json()["actions"]
-        assert actions[1]["action_type"] == "retry"
 
 
 async def _execute(url: str, statement: str) -> None:

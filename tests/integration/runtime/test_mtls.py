@@ -39,11 +39,11 @@ from tests.tokens import allow_all
 @asynccontextmanager
 async def build(settings):
     apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
-    yield ServiceComponents(*apps, *(create_server([], id, allow_all) for _ in range(3)))
+    yield ServiceComponents(*apps, *(create_server([], id, allow_all) for _ in range(2)))
 
 sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
 """
-PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port", "internal_grpc_port")
+PORTS = ("http_port", "grpc_port", "admin_http_port", "internal_grpc_port")
 
 
 class MtlsServiceProcess:
@@ -122,7 +122,7 @@ async def test_mtls_requires_a_trusted_client_certificate(service: MtlsServicePr
     assert [service.can_fetch_metrics(candidate) for candidate in (trusted, None, untrusted)] == [True, False, False]
     anonymous = grpc.ssl_channel_credentials(trusted.current().ca_bundle)
     all_credentials = (channel_credentials(trusted), anonymous, channel_credentials(untrusted))
-    for port in ("grpc_port", "admin_grpc_port", "internal_grpc_port"):
+    for port in ("grpc_port", "internal_grpc_port"):
         assert [await is_served(service.ports[port], candidate) for candidate in all_credentials] == [
             True,
             False,

@@ -161,3 +161,17 @@ def test_directory_access_follows_owner_group_and_other_bits(tmp_path: Path) -> 
 def test_current_user_is_never_blocked(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     assert find_blocking_directory(tmp_path / "data", None) is None
+
+
+def test_state_with_admin_grpc_ports_is_upgraded(tmp_path: Path) -> None:
+    home = PlatformHomeDirectory(tmp_path)
+    trips = {"name": "trips", "package": "trips", "http_port": 8201, "admin_http_port": 8221, "admin_grpc_port": 9221}
+    system = {"name": "travel", "root": "/travel", "sources": [], "services": {"trips": trips}}
+    persistent = {"replica_ports": {"trips-2": [1, 2, 3, 4, 5]}}
+    home.state.write_text(json.dumps({"format": 1, "system": system, "persistent": persistent}))
+
+    upgraded = state.load(home)
+    state.save(home, upgraded)
+
+    assert upgraded.persistent.replica_ports == {"trips-2": [1, 2, 3, 5]}
+    assert state.load(home) == upgraded

@@ -47,7 +47,6 @@ def test_order_service_gets_its_peer_addresses() -> None:
         "DOCKYARD_ORDER_HTTP_PORT": "8201",
         "DOCKYARD_ORDER_GRPC_PORT": "9201",
         "DOCKYARD_ORDER_ADMIN_HTTP_PORT": "8221",
-        "DOCKYARD_ORDER_ADMIN_GRPC_PORT": "9221",
         "DOCKYARD_ORDER_INTERNAL_GRPC_PORT": "9211",
         "DOCKYARD_ORDER_PEERS": json.dumps(
             {"inventory": "127.0.0.1:9213", "payment": "127.0.0.1:9212", "shipping": "127.0.0.1:9214"}
@@ -57,16 +56,15 @@ def test_order_service_gets_its_peer_addresses() -> None:
 
 
 def test_replicas_have_own_ports_and_clients_get_all_addresses() -> None:
-    persistent = replace(PERSISTENT, replica_ports={"payment-2": [30_001, 30_002, 30_003, 30_004, 30_005]})
+    persistent = replace(PERSISTENT, replica_ports={"payment-2": [30_001, 30_002, 30_003, 30_004]})
     order = service_environ("order", SHOP, DATABASE, REDIS, "", persistent)
-    assert json.loads(order["DOCKYARD_ORDER_PEERS"])["payment"] == "ipv4:127.0.0.1:9112,127.0.0.1:30005"
+    assert json.loads(order["DOCKYARD_ORDER_PEERS"])["payment"] == "ipv4:127.0.0.1:9112,127.0.0.1:30004"
     first, second = (service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in ("payment", "payment-2"))
     assert {name: value for name, value in second.items() if first[name] != value} == {
         "DOCKYARD_PAYMENT_HTTP_PORT": "30001",
         "DOCKYARD_PAYMENT_ADMIN_HTTP_PORT": "30002",
         "DOCKYARD_PAYMENT_GRPC_PORT": "30003",
-        "DOCKYARD_PAYMENT_ADMIN_GRPC_PORT": "30004",
-        "DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT": "30005",
+        "DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT": "30004",
     }
 
 

@@ -37,15 +37,15 @@ def test_urgency_maps_to_the_nearest_priority(urgency: str, priority: Priority) 
 @pytest.mark.parametrize("attempt", [1, 3])
 def test_context_round_trips_through_headers(priority: Priority, attempt: int) -> None:
     sent = RequestContext(priority=priority, attempt=attempt)
-    assert parse_request_context(sent.headers, math.inf, Priority.NORMAL) == sent
+    assert parse_request_context(sent.headers, math.inf) == sent
 
 
 def test_default_context_has_no_headers() -> None:
     assert BACKGROUND_CONTEXT.headers == ()
 
 
-def test_request_without_a_priority_gets_the_server_default() -> None:
-    assert parse_request_context([("user-agent", "grpcurl")], math.inf, Priority.CRITICAL).priority is Priority.CRITICAL
+def test_request_without_a_priority_has_the_normal_one() -> None:
+    assert parse_request_context([("user-agent", "grpcurl")], math.inf).priority is Priority.NORMAL
 
 
 def test_expired_or_disconnected_request_raises() -> None:

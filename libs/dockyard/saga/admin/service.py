@@ -1,4 +1,4 @@
-"""The queries and operator actions behind the admin REST and gRPC APIs.
+"""The queries and operator actions behind the admin API.
 
 An action's saga log entry, local steps and audit log record commit in one database transaction.
 """
@@ -39,7 +39,7 @@ from dockyard.saga.run import Failure, transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime, participants_of
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
-from dockyard.validation import IDEMPOTENCY_KEY, JUSTIFICATION, KEYWORD, TRANSACTION_ID
+from dockyard.validation import TRANSACTION_ID
 
 UNFINISHED_STATES, ENDED_STATES = ("running", "compensating", "parked"), ("completed", "failed")
 # The states that each value of the `state` filter selects.
@@ -111,8 +111,8 @@ class TransactionAdmin:
         if state not in STATE_FILTERS:
             choices = ", ".join(filter(None, STATE_FILTERS))
             raise InvalidRequestError(f"state must be empty or one of {choices}, not {state[:40]!r}")
-        scope = ("transactions", state, kind and TRANSACTION_ID.check("kind", kind), str(newest_first))
-        after = _decode_cursor(page_token, *scope) or (ID_MAX if newest_first else "")
+        scope = ("transactions", state, kind, str(newest_first))
+        after = decode_page_token(page_token, *scope) or (ID_MAX if newest_first else "")
         query = TransactionQuery(
             states=STATE_FILTERS[state], kind=kind, newest_first=newest_first, after=after, limit=page_size + 1
         )
@@ -129,12 +129,12 @@ class TransactionAdmin:
 
     async def get_transaction(self, transaction_id: str) -> TransactionDetail:
         """Return a transaction, finished or not, with the latest actions on it. Raises `NotFoundError`."""
-        summary = await self._get_summary(TRANSACTION_ID.check("transaction_id", transaction_id))
+        summary = await self._get_summary(transaction_id)
         return TransactionDetail(summary, (await self.list_actions(transaction_id, PAGE_SIZE, "")).actions)
 
     async def list_actions(self, transaction_id: str, page_size: int, page_token: str) -> OperatorActionPage:
         """Return a page of the audit log, newest first, for one transaction or for all if the id is empty."""
-        before = _decode_cursor(page_token, "actions", transaction_id)
+        before = decode_page_token(page_token, "actions", transaction_id)
         async with self._context.database.read() as connection:
             actions = await audit_log.list_newest(connection, transaction_id, before, page_size + 1)
         last = actions[page_size - 1].action_id if len(actions) > page_size else ""
@@ -167,7 +167,7 @@ class TransactionAdmin:
             IdempotencyKeyReusedError: If the key was used with a different request.
             ConflictError: If the transaction's state does not allow the action, or has changed meanwhile.
         """
-        draft = self._draft(_validate(request))
+        draft = self._draft(request)
         try:
             action = await self._act(request, draft)
         except (ConflictError, IdempotencyKeyReusedError, NotFoundError) as error:
@@ -305,22 +305,6 @@ async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, 
                 code="steps-outstanding",
                 details={"outstanding": call.key},
             )
-
-
-def _validate(request: OperatorRequest) -> OperatorRequest:
-    IDEMPOTENCY_KEY.check("idempotency_key", request.key)
-    TRANSACTION_ID.check("transaction_id", request.transaction_id)
-    JUSTIFICATION.check("justification", request.justification)
-    if request.evidence or request.action_type is OperatorActionType.SKIP:
-        JUSTIFICATION.check("evidence", request.evidence)
-    if request.step:
-        KEYWORD.check("step", request.step)
-    return request
-
-
-def _decode_cursor(page_token: str, *scope: str) -> str:
-    cursor = decode_page_token(page_token, *scope)
-    return cursor and TRANSACTION_ID.check("page_token", cursor)
 
 
 def _concurrent_update_error() -> ConflictError:

@@ -102,7 +102,7 @@ class OperatorRequest:
 
     @property
     def fingerprint(self) -> bytes:
-        """A hash of the request's content, which detects the reuse of a key. It is the same for REST and gRPC."""
+        """A hash of the request's content, which detects the reuse of a key."""
         content = (self.action_type, self.transaction_id, self.operator, self.justification, self.step, self.evidence)
         return hashlib.sha256("\0".join((*content, str(self.force))).encode()).digest()
 
