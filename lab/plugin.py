@@ -21,4 +21,5 @@ plugin = replace(
         ],
     },
     playground="lab.playground.page:playground",
+    database_cluster="lab.servers.patroni:PatroniCluster",
 )

@@ -11,10 +11,10 @@ import httpx
 
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HOST
-from dockyard_cli.local.patroni import etcd_command
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.server_executables import find_executables
+from lab.servers.patroni import etcd_command
 
 NODES = 3
 READY_TIMEOUT_SECONDS = 60.0

@@ -21,8 +21,8 @@ from urllib.parse import urlsplit
 from dockyard.runtime import failpoints
 from dockyard.runtime.clock import SystemClock
 from dockyard.service import serve
-from dockyard_cli import run_without_safeguards
 from dockyard_cli.local.polling import wait_until
+from lab import run_without_safeguards
 from shop.service_names import SERVICE_NAMES
 
 READY_TIMEOUT_SECONDS = 60.0
@@ -75,7 +75,7 @@ def _serve(
     definition = serve.load_definition(service)
     set_clock_ahead(clock_offset_seconds)
     threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
-    sys.exit(run_without_safeguards.main(service, disabled_feature) if disabled_feature else serve.main(definition, []))
+    sys.exit(run_without_safeguards.main(disabled_feature, service) if disabled_feature else serve.main(definition, []))
 
 
 def is_ready(url: str) -> bool:

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 from dockyard.runtime import SystemClock
 from dockyard_cli import PlatformOptions, temporary_platform
+from lab.control_group import without_safeguards
 from lab.drill.environment import DrillEnvironment, ProgressCallback
 from lab.drill.open_loop_load import raise_open_file_limit
 from lab.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
@@ -52,7 +53,7 @@ class DrillDefinition:
         budgets: Targets for latency, goodput and memory. They depend on the machine, so a miss is only reported.
         comparison: The metric to compare with the control group. A drill without one has no control group.
         disabled_in_control: Per service, the safeguards that the control group lacks
-            (see `PlatformOptions.disabled_safeguards`).
+            (see `without_safeguards`).
         disabled_in_protected: Per service, the safeguards that the protected platform lacks.
         replicas: Processes per service on the protected platform. The control group has one each.
         environ: Per service, additional settings of the protected platform.
@@ -75,9 +76,11 @@ class DrillDefinition:
         """Return the platform startup options for a failure drill, with or without the safeguard under test."""
         if protected:
             return PlatformOptions(
-                replicas=self.replicas, environ=self.environ, disabled_safeguards=self.disabled_in_protected
+                replicas=self.replicas,
+                environ=self.environ,
+                entry_points=without_safeguards(self.disabled_in_protected),
             )
-        return PlatformOptions(disabled_safeguards=self.disabled_in_control)
+        return PlatformOptions(entry_points=without_safeguards(self.disabled_in_control))
 
     @contextmanager
     def start(self, on_progress: ProgressCallback, *, protected: bool) -> Iterator[DrillEnvironment]:

@@ -9,7 +9,8 @@ from itertools import cycle, pairwise
 
 from dockyard.db import connect
 from dockyard.errors import UnavailableError
-from dockyard_cli import HOST, ClusterMember, HighAvailability, PlatformOptions
+from dockyard_cli import HOST, PlatformOptions
+from dockyard_cli.local.database_cluster import ClusterMember
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient
@@ -23,6 +24,7 @@ from lab.drill.process_failures import (
     wait_for_an_order,
 )
 from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.servers.patroni import HighAvailability, fetch_members, is_working, kill_server
 
 COORDINATIONS = ("orchestrated", "choreographed", "tcc")
 CLUSTER_TIMEOUT_SECONDS = 180.0
@@ -44,7 +46,7 @@ def start_cluster_network(options: PlatformOptions, *, protected: bool) -> Itera
         proxies = tuple(
             replace(node, **{use: network.get_port(use, name) for use in asdict(node)}) for name, node in nodes.items()
         )
-        yield replace(options, high_availability=replace(cluster, proxies=proxies)), network
+        yield replace(cluster, proxies=proxies).apply(options), network
 
 
 @asynccontextmanager
@@ -54,7 +56,7 @@ async def _killed(env: DrillEnvironment, network: FaultProxyNetwork, name: str) 
     env.platform.kill(name, signal.SIGSTOP)
     with network.cut(name):
         await env.clock.sleep(REPLICATION_LAG_SECONDS)
-        env.platform.kill_cluster_server(name)
+        kill_server(env.platform.home, name)
         try:
             yield
         finally:
@@ -127,7 +129,7 @@ async def _wait_for_cluster(
 ) -> str:
     deadline = env.clock.monotonic() + CLUSTER_TIMEOUT_SECONDS
     while env.clock.monotonic() < deadline:
-        members = [member for member in await env.platform.cluster_members() if member.is_working]
+        members = [*filter(is_working, await fetch_members(env.platform.state.persistent.cluster_nodes))]
         if is_reached(members):
             return _find_primary(members)
         await env.clock.sleep(CLUSTER_POLL_SECONDS)

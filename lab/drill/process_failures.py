@@ -10,20 +10,13 @@ from statistics import median
 from urllib.parse import urlsplit
 
 from dockyard.runtime import Clock
-from dockyard_cli import (
-    HOST,
-    PlatformOptions,
-    ReplicaLeaseMetrics,
-    SentinelGroup,
-    fetch_health,
-    run_sentinel_group,
-    with_admin_scheme,
-)
+from dockyard_cli import HOST, PlatformOptions, ReplicaLeaseMetrics, fetch_health, with_admin_scheme
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient, OrderTiming
 from lab.drill.fault_proxy import FaultProxy
 from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
 from shop.service_names import MESSAGING_SERVICES
 
 # The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease

@@ -8,12 +8,13 @@ import httpx
 
 from dockyard.errors import UnavailableError
 from dockyard.runtime import SystemClock
-from dockyard_cli import HOST, HighAvailability, PlatformOptions, RetryingHttpClient, open_client, temporary_platform
+from dockyard_cli import HOST, PlatformOptions, RetryingHttpClient, open_client, temporary_platform
 from lab.drill import cap_partition, cart_client
 from lab.drill.cassandra_failures import GOSSIP_METRIC, HINTED_METRIC, STALE_READS_METRIC, TOKENS_MOVED_METRIC
 from lab.drill.definition import VIOLATIONS_METRIC
 from lab.drill.postgres_failover import FAILOVERS_METRIC, LOST_IN_PARTITION_METRIC, LOST_METRIC
 from lab.drill.process_failures import FAILED_METRIC, KILLS_METRIC, RETRIED_METRIC
+from lab.servers.patroni import HighAvailability
 from lab.tour.lab import EXPERIMENT_TIMEOUT_SECONDS, Lab, frozen
 from lab.tour.stop import Observation, at_least, at_most, exactly, guarantee
 
@@ -88,7 +89,7 @@ async def _freeze_etcd_members(lab: Lab) -> list[Observation]:
     lab.on_progress("starting etcd and Patroni")
     cluster = HighAvailability().with_free_ports()
     urls = {f"etcd-{number}": f"http://{HOST}:{node.etcd}" for number, node in enumerate(cluster.nodes, 1)}
-    options = PlatformOptions(high_availability=cluster, provision_only=True, migrate=False)
+    options = cluster.apply(PlatformOptions(provision_only=True, migrate=False))
     with temporary_platform(options, lab.on_progress) as platform:
         async with open_client(urls, SystemClock(), EXPERIMENT_TIMEOUT_SECONDS) as etcd:
             leader, term = await _wait_for_leader(etcd, [*urls])

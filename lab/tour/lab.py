@@ -11,6 +11,7 @@ import uvloop
 from dockyard.auth import OPERATOR
 from dockyard.runtime import SystemClock
 from dockyard_cli import LocalPlatform, PlatformOptions, open_client, temporary_platform
+from lab.control_group import without_safeguards
 from lab.drill.environment import DrillEnvironment, ProgressCallback
 from lab.drill.registry import DRILLS
 from lab.tour.client import ShopClient
@@ -28,7 +29,7 @@ ARE_SAGAS_ENDED = "SELECT NOT EXISTS (SELECT FROM sagas WHERE status <> 'ended')
 def _build_options(*, is_control: bool) -> PlatformOptions:
     """Return the options of the shared platform, or of the control platform, which lacks four patterns."""
     if is_control:
-        options = PlatformOptions(disabled_safeguards={"order": "concurrency-limit", "payment": "breaker"})
+        options = PlatformOptions(entry_points=without_safeguards({"order": "concurrency-limit", "payment": "breaker"}))
         return options.with_settings("cart", merge="last-write-wins")
     options = PlatformOptions(replicas={"order": 3})
     return options.with_settings("order", allow_naive=True, choreography_deadline_seconds=1)

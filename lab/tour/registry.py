@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from dockyard_cli import check_patroni_installed
 from lab.drill.cassandra_cluster import check_installed as check_cassandra_installed
+from lab.servers.patroni import check_patroni_installed
 from lab.tour import clusters, failures, transactions
 from lab.tour.stop import Stop
 
@@ -202,7 +202,7 @@ _STOPS = (
         demonstration="The leader of etcd is frozen, and then a second member. The drill `failover` elects primaries.",
         control="",
         experiment=clusters.consensus,
-        code=["libs/dockyard_cli/local/patroni.py"],
+        code=["lab/servers/patroni.py"],
         page="failover.md#run-a-cluster-locally",
         engines=[check_patroni_installed],
     ),
@@ -217,7 +217,7 @@ _STOPS = (
         demonstration="The drill `failover` cuts the primary off from etcd and its standbys, but not from clients.",
         control="Replication is asynchronous, so the old primary acknowledges orders until it is demoted.",
         experiment=clusters.split_brain,
-        code=["libs/dockyard_cli/local/patroni.py", "lab/drill/postgres_failover.py"],
+        code=["lab/servers/patroni.py", "lab/drill/postgres_failover.py"],
         page="failover.md#the-drill",
         engines=[check_patroni_installed],
     ),
@@ -232,7 +232,7 @@ _STOPS = (
         demonstration="The drills `failover` and `cassandra` take replicas away while clients write and read.",
         control="PostgreSQL commits without a standby, and Cassandra reads and writes at consistency `one`.",
         experiment=clusters.quorum,
-        code=["libs/dockyard_cli/local/patroni.py", "services/cart/cassandra.py"],
+        code=["lab/servers/patroni.py", "services/cart/cassandra.py"],
         page="failover.md#what-the-services-need",
         engines=[check_patroni_installed, check_cassandra_installed],
     ),

@@ -18,14 +18,9 @@ from .local.child_process import ChildProcessCommand as ChildProcessCommand
 from .local.child_process import start_child as start_child
 from .local.health_metrics import ReplicaLeaseMetrics as ReplicaLeaseMetrics
 from .local.health_metrics import fetch_health as fetch_health
-from .local.options import HighAvailability as HighAvailability
 from .local.options import PlatformOptions as PlatformOptions
-from .local.patroni import ClusterMember as ClusterMember
-from .local.patroni import check_patroni_installed as check_patroni_installed
 from .local.platform import LocalPlatform as LocalPlatform
 from .local.ports import free_port as free_port
-from .local.redis_sentinel import SentinelGroup as SentinelGroup
-from .local.redis_sentinel import run_sentinel_group as run_sentinel_group
 from .local.temp_platform import temporary_platform as temporary_platform
 from .options_and_output import EXIT_FAILED as EXIT_FAILED
 from .options_and_output import EXIT_PENDING as EXIT_PENDING

@@ -43,6 +43,8 @@ class Plugin:
             `{service: {setting: value}}`. `dockyard up` and `dockyard secrets create` store the first result and pass
             each value only to its service.
         playground: Names a `Playground`, the system's own page of the web console.
+        database_cluster: Names a subclass of `dockyard_cli.local.database_cluster.DatabaseCluster`, which runs the
+            servers of `dockyard up --ha`. That interface is not public, and may change.
     """
 
     description: str = ""
@@ -51,6 +53,7 @@ class Plugin:
     next_steps: str = ""
     secrets: Sequence[str] = ()
     playground: str = ""
+    database_cluster: str = ""
 
     def generate_secrets(self) -> list[Secrets]:
         """Call each function in `secrets`, and return the results."""

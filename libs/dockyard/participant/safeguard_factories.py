@@ -20,8 +20,8 @@ from dockyard.runtime.clock import Clock
 class SafeguardFactories:
     """The implementations of a service's safeguards.
 
-    Production always uses the defaults. Drills and tests replace single fields with null objects, through
-    `dockyard_cli.run_without_safeguards`, to show what goes wrong without them.
+    The framework has only the defaults, and no setting selects others. An experiment can pass its own null objects, to
+    show what goes wrong without a safeguard.
     """
 
     barrier: Callable[[Connection], IdempotencyBarrier] = PostgresBarrier

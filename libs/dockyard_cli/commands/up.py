@@ -17,7 +17,7 @@ from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.credentials import TOKEN_ENV, environment_token
 from dockyard_cli.errors import translate_write_errors
 from dockyard_cli.local.logfiles import open_append
-from dockyard_cli.local.options import HighAvailability, PlatformOptions
+from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import PORT_OFFSET_MAX, has_issuer
 from dockyard_cli.local.supervisor import AlreadyRunningError, Supervisor
@@ -65,7 +65,7 @@ ReplicasOption = Annotated[
     ),
 ]
 HighAvailabilityOption = Annotated[
-    bool, typer.Option("--ha", help="Run three PostgreSQL servers with automatic failover. Needs Patroni and etcd.")
+    bool, typer.Option("--ha", help="Run PostgreSQL as a cluster with failover, if the system's plugin provides one.")
 ]
 SeedOption = Annotated[bool, typer.Option(help="Load the sample data, if the system's plugin has any.")]
 SettingsOption = Annotated[
@@ -102,7 +102,7 @@ def up(  # noqa: PLR0913, PLR0917  (one parameter per option)
         console=True,
         liveness_timeout_seconds=liveness_timeout,
         replicas=_parse_replicas(replicas, options.system),
-        high_availability=HighAvailability() if ha else None,
+        high_availability={} if ha else None,
     )
     overrides = parse_settings(settings or [], options.system)
     for service, values in overrides.items():

@@ -1,12 +1,12 @@
 """Startup options of a local instance."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 from dockyard_cli.client_tls import TLS_DIRECTORY_ENV
-from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import ServiceSpec, System
 
 POSTGRES_URL_ENV = "DOCKYARD_POSTGRES_URL"
@@ -14,38 +14,6 @@ REDIS_URL_ENV = "DOCKYARD_REDIS_URL"
 OTLP_ENDPOINT_ENVS = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
 # Long enough that a process paused on purpose, to test the others, is not restarted.
 LIVENESS_TIMEOUT_SECONDS = 200.0
-CLUSTER_NODES = 3
-
-
-@dataclass(frozen=True, slots=True)
-class ClusterNodePorts:
-    """The ports of one node of a local PostgreSQL cluster: its server, Patroni's API and its etcd member."""
-
-    postgres: int
-    patroni: int
-    etcd: int
-    etcd_peer: int
-
-
-@dataclass(frozen=True, slots=True)
-class HighAvailability:
-    """Options for running PostgreSQL as a cluster of three nodes under Patroni.
-
-    Attributes:
-        synchronous: False to acknowledge commits before a standby has them, so that a failover can lose them.
-        nodes: The ports of the nodes. Empty reuses the previous ones, or picks free ones.
-        proxies: For drills: per node, the ports of TCP proxies to its own ports. The other nodes reach its server and
-            its API through them, and it reaches etcd through them. The services always connect directly.
-    """
-
-    synchronous: bool = True
-    nodes: tuple[ClusterNodePorts, ...] = ()
-    proxies: tuple[ClusterNodePorts, ...] = ()
-
-    def with_free_ports(self) -> "HighAvailability":
-        """Return a copy whose nodes have ports that are free at the moment."""
-        nodes = (ClusterNodePorts(free_port(), free_port(), free_port(), free_port()) for _ in range(CLUSTER_NODES))
-        return replace(self, nodes=tuple(nodes))
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +25,8 @@ class PlatformOptions:
         services: The services to run. Empty means all.
         replicas: Number of processes by service. The default is 1.
         postgres_url: Admin URL of an external PostgreSQL. If empty, the supervisor starts its own.
-        high_availability: Set to run PostgreSQL as a cluster. A service that simulates another company's system keeps
-            its database on a separate server.
+        high_availability: Set to run PostgreSQL as the cluster of `Plugin.database_cluster`, which receives these JSON
+            values. A service that simulates another company's system keeps its database on a separate server.
         redis_url: URL of an external Redis. If empty, the supervisor starts its own.
         otlp_endpoint: URL of an external OTLP collector.
         store_traces: True to run a local receiver that stores spans for `dockyard trace`.
@@ -73,9 +41,8 @@ class PlatformOptions:
         excepted: The services that the user starts. They get a database, secrets and an address, but no process.
         environ: Extra environment variables by service.
         environ_once: Like `environ`, but only for the first start, not for restarts.
-        disabled_safeguards: Safeguards to disable, by service, for the control group of an experiment. A value is a
-            comma-separated list of barrier, inbox, decision-log, concurrency-limit, rate-limit, breaker and
-            retry-budget.
+        entry_points: By service, a module and its arguments. The service then starts with
+            `python -m MODULE ARGUMENTS PACKAGE` instead of `python -m dockyard PACKAGE`.
         extra_caller: For tests: the name of a caller that every service accepts on its internal port, although the
             system has no such service. `LocalPlatform.peer_metadata` returns its credential.
         system: The system to run. Defaults to the one that `System.find` finds.
@@ -85,7 +52,7 @@ class PlatformOptions:
     services: tuple[str, ...] = ()
     replicas: Mapping[str, int] = field(default_factory=dict)
     postgres_url: str = field(default="", repr=False)
-    high_availability: HighAvailability | None = None
+    high_availability: Mapping[str, Any] | None = None
     redis_url: str = field(default="", repr=False)
     otlp_endpoint: str = ""
     store_traces: bool = False
@@ -98,7 +65,7 @@ class PlatformOptions:
     excepted: tuple[str, ...] = ()
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     environ_once: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    disabled_safeguards: Mapping[str, str] = field(default_factory=dict)
+    entry_points: Mapping[str, Sequence[str]] = field(default_factory=dict)
     extra_caller: str = ""
     system: System = field(default_factory=System.find)
 

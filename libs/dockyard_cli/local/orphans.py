@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
-from dockyard_cli.local import patroni
+from dockyard_cli.local import postgres
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.processes import send_signal, wait_for_exit
 from dockyard_cli.local.state import RecordedPlatformState
@@ -19,10 +19,10 @@ KILL_TIMEOUT_SECONDS = 5.0
 
 
 def find(home: PlatformHomeDirectory, state: RecordedPlatformState) -> Mapping[str, ProcessIdentity]:
-    """Return the processes in the local platform's state file that are still alive, and Patroni's servers, by name."""
+    """Return the processes in the platform's state file that are still alive, and a cluster's servers, by name."""
     recorded = {name: entry.process for name, entry in state.running.items()}
-    for number in range(1, len(state.persistent.cluster_nodes) + 1):
-        recorded[f"postgres-{number}"] = patroni.find_server(home, f"patroni-{number}")
+    if state.persistent.cluster_nodes:
+        recorded |= {f"postgres-{data.parent.name}": postgres.find_server(data) for data in home.path.glob("*/data")}
     return {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
 
 

@@ -10,7 +10,6 @@ Example:
     ```
 """
 
-import asyncio
 import signal
 import subprocess
 from collections.abc import Callable, Mapping
@@ -23,7 +22,7 @@ from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
 from dockyard_cli.client_tls import with_admin_scheme
 from dockyard_cli.credentials import TokenSource, bearer_headers
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import control_requests, orphans, patroni, state
+from dockyard_cli.local import control_requests, orphans, state
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import wait_until
@@ -139,7 +138,7 @@ class LocalPlatform(TokenSource):
                 f"{self._home.path} is already up with port offset {offset}: run `dockyard down` first, "
                 f"or start another instance with --home"
             )
-        if options.high_availability and not self.state.persistent.cluster_nodes:
+        if options.high_availability is not None and not self.state.persistent.cluster_nodes:
             raise HostEnvironmentError(f"{self._home.path} is already up without --ha: choose another with --home")
         if options.replicas and running != {*process_names(options.service_names, options.replicas)}:
             raise HostEnvironmentError(
@@ -285,22 +284,7 @@ class LocalPlatform(TokenSource):
             raise NotFoundError(f"{name} is not running")
         return process
 
-    async def cluster_members(self) -> list[patroni.ClusterMember]:
-        """Return the servers of the PostgreSQL cluster with their roles. Empty without a cluster that responds."""
-        views = await asyncio.gather(*map(patroni.fetch_members, self.state.persistent.cluster_nodes))
-        return max(views, key=len, default=[])
-
     # Fault injection and restarts.
-
-    def kill_cluster_server(self, name: str) -> None:
-        """Kill the PostgreSQL server of the Patroni process `name`, which restarts it unless it is suspended.
-
-        Raises:
-            NotFoundError: If the server is not running.
-        """
-        server = patroni.find_server(self._home, name)
-        if server is None or not send_signal(server, signal.SIGKILL):
-            raise NotFoundError(f"the PostgreSQL server of {name} is not running")
 
     def kill(self, name: str, signum: signal.Signals = signal.SIGKILL) -> int:
         """Send a signal, SIGKILL by default, to a local service or server process, and return its pid.

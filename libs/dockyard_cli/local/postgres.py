@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
+from dockyard.runtime.process_liveness import ProcessIdentity, identify_process
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
@@ -251,6 +252,16 @@ def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subpr
         timeout_seconds=START_TIMEOUT_SECONDS,
     )
     return process
+
+
+def find_server(data: Path) -> ProcessIdentity | None:
+    """Return the PostgreSQL server that is running on a data directory, if there is one. Needs Linux."""
+    try:
+        pid = int((data / PID_FILE).read_text().partition("\n")[0])
+        # The pid file may be stale. A server's working directory is its data directory.
+        return identify_process(pid) if data.samefile(f"/proc/{pid}/cwd") else None
+    except (OSError, ValueError):
+        return None
 
 
 def accepts_connections(data: Path, pid: int) -> bool:

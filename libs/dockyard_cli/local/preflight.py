@@ -8,7 +8,6 @@ from dockyard.errors import StartupError, UnavailableError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard_cli.credentials import load_issuer
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import patroni
 from dockyard_cli.local.options import POSTGRES_URL_ENV, PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.state import PersistentPortsAndSecrets
@@ -60,7 +59,6 @@ def check_topology(
         raise HostEnvironmentError(
             f"{home.path} holds the data of a single PostgreSQL server: for --ha, choose another directory with --home"
         )
-    patroni.check_patroni_installed()
 
 
 async def check_redis(url: str, namespace: str) -> None:

@@ -8,7 +8,7 @@ import signal
 import struct
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import astuple, replace
+from dataclasses import replace
 from pathlib import Path
 
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
@@ -16,12 +16,12 @@ from dockyard_cli.credentials import TOKEN_ENV
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres, redis
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV, ClusterNodePorts
+from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV
 from dockyard_cli.local.os_user import check_reachable, server_user
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS, Process, SupervisedProcessSpec
-from dockyard_cli.local.state import PersistentPortsAndSecrets
+from dockyard_cli.local.state import ClusterNodes, PersistentPortsAndSecrets
 from dockyard_cli.system import FILE_ENV, FILE_NAME, HOST, ServiceSpec, System
 
 # Next to the services' ports, and also outside the ephemeral port range.
@@ -231,7 +231,7 @@ def service_spec(
     home: PlatformHomeDirectory,
     environ: Callable[[], Mapping[str, str]],
     processes: int = 1,
-    disabled_safeguards: str = "",
+    entry_point: Sequence[str] = (),
     *,
     fork: bool = False,
     development: bool = False,
@@ -239,12 +239,11 @@ def service_spec(
     """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
 
     `environ` is called at every start to get the environment variables. `processes` is the number of service processes
-    that start concurrently, and scales the readiness timeout because they share the CPU. `disabled_safeguards` names
-    the safeguards to switch off; see `dockyard_cli.run_without_safeguards`. For `fork` and `development`, see
-    `PlatformOptions`.
+    that start concurrently, and scales the readiness timeout because they share the CPU. For `entry_point`, `fork` and
+    `development`, see `PlatformOptions`.
     """
-    if disabled_safeguards:
-        module = ["dockyard_cli.run_without_safeguards", service.package, disabled_safeguards]
+    if entry_point:
+        module = [*entry_point, service.package]
     elif development:
         module = ["dockyard_cli.development.run_service", str(home.path), service.name]
     else:
@@ -342,9 +341,9 @@ def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReserva
         )
 
 
-def reserve_cluster_ports(nodes: Sequence[ClusterNodePorts], reservations: PortReservations) -> None:
+def reserve_cluster_ports(nodes: ClusterNodes, reservations: PortReservations) -> None:
     """Reserve the ports of a PostgreSQL cluster, or raise `HostEnvironmentError` if any is in use."""
-    if taken := [str(port) for node in nodes for port in astuple(node) if not reservations.try_reserve(port)]:
+    if taken := [str(port) for node in nodes for port in node.values() if not reservations.try_reserve(port)]:
         raise HostEnvironmentError(
             f"the PostgreSQL cluster needs {', '.join(taken)} on {HOST}, which another program uses: stop that program"
         )

@@ -11,11 +11,13 @@ import msgspec
 
 from dockyard.runtime.process_liveness import ProcessIdentity
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
-from dockyard_cli.local.options import ClusterNodePorts
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System
 
 FORMAT_VERSION = 2
+
+# The ports of each node of a PostgreSQL cluster, by purpose.
+ClusterNodes = tuple[dict[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +32,8 @@ class PersistentPortsAndSecrets:
     redis_namespace: str = ""
     traces_port: int = 0
     console_port: int = 0
-    # The nodes of `dockyard up --ha`. etcd stores their addresses, so they do not move with the port offset.
-    cluster_nodes: tuple[ClusterNodePorts, ...] = ()
+    # The nodes of `dockyard up --ha`. The cluster stores their addresses, so they ignore the port offset.
+    cluster_nodes: ClusterNodes = ()
     # Ports of each additional replica: HTTP, admin HTTP, gRPC and internal gRPC.
     replica_ports: dict[str, list[int]] = field(default_factory=dict)
     # Passwords of the database roles, by service.

@@ -2,7 +2,7 @@
 
 import asyncio
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -11,9 +11,8 @@ from dockyard.runtime.clock import Clock
 from dockyard.runtime.lag_registry import STALL_THRESHOLD_SECONDS
 from dockyard.runtime.process_liveness import ProcessIdentity, is_alive, is_stopped
 from dockyard_cli.client_tls import with_admin_scheme
+from dockyard_cli.local.database_cluster import ClusterMember, ClusterStatus, load_cluster
 from dockyard_cli.local.health_metrics import ReplicaLeaseMetrics, ServiceHealthMetrics, fetch_health
-from dockyard_cli.local.options import CLUSTER_NODES
-from dockyard_cli.local.patroni import ClusterMember
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.processes import resource_usage
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
@@ -88,19 +87,16 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatusRep
         }
     )
     processes = tuple(
-        _process_status(name, recorded, ports[name], health.get(name, ServiceHealthMetrics()), clock)
+        _process_status(name, recorded, ports.get(name, ()), health.get(name, ServiceHealthMetrics()), clock)
         for name, recorded in sorted(state.running.items())
     )
     servers = {name: "managed" if name in state.running else "external" for name in ("postgres", "redis")}
-    members: list[ClusterMember] = []
-    if alive and state.persistent.cluster_nodes:
+    cluster = ClusterStatus()
+    if alive and state.system and state.persistent.cluster_nodes:
         servers["postgres"] = "cluster"
-        # etcd keeps a node's last report until its lease expires.
         failed = {item.name for item in processes if item.phase != "ready"}
-        members = [
-            replace(member, state="unknown") if member.name in failed else member
-            for member in asyncio.run(platform.cluster_members())
-        ]
+        cluster = asyncio.run(load_cluster(state.system, platform.home, state.persistent.cluster_nodes).inspect(failed))
+        processes = tuple(replace(item, ports=cluster.ports.get(item.name, item.ports)) for item in processes)
     return PlatformStatusReport(
         home=str(platform.home.path),
         phase=phase,
@@ -111,9 +107,9 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatusRep
         problems=(
             *_platform_problems(platform, phase),
             *(problem for item in processes if alive for problem in _process_problems(item)),
-            *(_cluster_problems(members) if servers["postgres"] == "cluster" else ()),
+            *cluster.problems,
         ),
-        cluster=tuple(members),
+        cluster=tuple(cluster.members),
     )
 
 
@@ -170,10 +166,7 @@ def _ports_by_process(platform: LocalPlatform, state: RecordedPlatformState) -> 
     persistent = state.persistent
     servers = {"postgres": persistent.postgres_port, "redis": persistent.redis_port, "traces": persistent.traces_port}
     servers["console"] = persistent.console_port
-    ports = {**services, **{name: (port,) for name, port in servers.items()}}
-    for number, node in enumerate(persistent.cluster_nodes, 1):
-        ports |= {f"patroni-{number}": (node.postgres, node.patroni), f"etcd-{number}": (node.etcd,)}
-    return ports
+    return {**services, **{name: (port,) for name, port in servers.items()}}
 
 
 def _process_status(
@@ -213,16 +206,6 @@ def _platform_problems(platform: LocalPlatform, phase: str) -> Iterator[str]:
         yield "the supervisor crashed and its processes have stopped: run `dockyard up`"
     if phase != "down" and shutil.disk_usage(home).free < FREE_BYTES_MIN:
         yield f"the disk of {home} is full: free some space, and the platform will recover automatically"
-
-
-def _cluster_problems(members: Sequence[ClusterMember]) -> Iterator[str]:
-    working = [member for member in members if member.is_working]
-    if not any(member.role == "leader" for member in working):
-        yield "the PostgreSQL cluster has no working primary: Patroni promotes a standby within about 30 s"
-    elif len(working) == 1:
-        yield "the PostgreSQL primary has no working standby, so writes are blocked: see `dockyard logs patroni-1`"
-    elif len(working) < CLUSTER_NODES:
-        yield "the PostgreSQL primary has only one working standby: writes are blocked if that fails too"
 
 
 def _process_problems(item: ProcessStatusReport) -> Iterator[str]:

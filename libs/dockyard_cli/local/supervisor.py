@@ -11,10 +11,11 @@ crashes and disk errors: it keeps its state in memory and retries saving it. See
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask
 from dockyard.runtime.clock import Clock
@@ -22,10 +23,11 @@ from dockyard.runtime.process_liveness import identify_process
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import control_requests, logfiles, orphans, patroni, state
+from dockyard_cli.local import control_requests, logfiles, orphans, state
+from dockyard_cli.local.database_cluster import load_cluster
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
 from dockyard_cli.local.migrate import migrate_all
-from dockyard_cli.local.options import HighAvailability, PlatformOptions
+from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
 from dockyard_cli.local.preflight import check_redis, check_topology, with_credentials, with_secrets
@@ -61,8 +63,7 @@ LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # Interval between attempts to write the state file after a failure.
 SAVE_RETRY_INTERVAL_SECONDS = 1.0
 FAST_RESTART_POLICY = RestartPolicy(delay_seconds_max=0.05)
-SERVER_STOP_STAGES = (("redis", "traces"), ("postgres", "patroni"), ("etcd",))
-SERVERS = frozenset(name for stage in SERVER_STOP_STAGES for name in stage)
+SERVER_STOP_STAGES = (("redis", "traces"), ("postgres",))
 
 log = get_logger(__name__)
 
@@ -91,6 +92,7 @@ class Supervisor:
         self._reservations = PortReservations()
         self._request_pending = asyncio.Event()
         self._monitors: dict[str, RestartingProcessMonitor] = {}
+        self._cluster_stages: list[list[RestartingProcessMonitor]] = []
         self._managed = [name for name in options.service_names if name not in options.excepted]
         self._names = process_names(self._managed, options.replicas)
         self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
@@ -126,7 +128,7 @@ class Supervisor:
         """Begin a graceful shutdown of the local platform. A second call kills the services immediately."""
         if self._stopping:
             for name, monitor in self._monitors.items():
-                if service_name(name) not in SERVERS:
+                if name in self._names or name == "console":
                     monitor.kill()
             return
         self._stopping = True
@@ -228,7 +230,7 @@ class Supervisor:
             monitors.append(self._start_monitor(group, redis_spec(redis_config(self._home, persistent))))
             # Yield to the event loop, so that Redis starts while initdb blocks it.
             await asyncio.sleep(0)
-        if options.high_availability:
+        if options.high_availability is not None:
             postgres_url = await self._start_cluster(group, options.high_availability)
         if not postgres_url or self._simulators_outside_cluster():
             config = postgres_config(self._home, persistent, len(self._names))
@@ -244,22 +246,23 @@ class Supervisor:
             replace(self._state, redis_url=redis_url, postgres_url=postgres_url, otlp_endpoint=otlp_endpoint)
         )
 
-    async def _start_cluster(self, group: asyncio.TaskGroup, cluster: HighAvailability) -> str:
-        """Start etcd and then Patroni, wait until the standbys replicate, and return the cluster's admin URL."""
-        nodes = cluster.nodes or self._state.persistent.cluster_nodes or cluster.with_free_ports().nodes
-        reserve_cluster_ports(nodes, self._reservations)
-        persistent = self._save_secrets(replace(self._state.persistent, cluster_nodes=nodes))
-        config = postgres_config(self._home, persistent, len(self._names))
-        self._report("starting etcd and a PostgreSQL cluster under Patroni")
-        etcd_specs = patroni.etcd_specs(self._home, nodes)
-        for specs in (etcd_specs, patroni.patroni_specs(self._home, config, replace(cluster, nodes=nodes))):
-            for monitor in [self._start_monitor(group, spec) for spec in specs]:
+    async def _start_cluster(self, group: asyncio.TaskGroup, options: Mapping[str, Any]) -> str:
+        """Start the PostgreSQL cluster of the system's plugin, wait until it is ready, and return its admin URL."""
+        persistent = self._state.persistent
+        cluster = load_cluster(self._system, self._home, persistent.cluster_nodes)
+        plan = cluster.plan(postgres_config(self._home, persistent, len(self._names)), options)
+        reserve_cluster_ports(plan.nodes, self._reservations)
+        self._save_secrets(replace(persistent, cluster_nodes=plan.nodes))
+        self._report("starting the PostgreSQL cluster")
+        for specs in plan.stages:
+            self._cluster_stages.append([self._start_monitor(group, spec) for spec in specs])
+            for monitor in self._cluster_stages[-1]:
                 await monitor.wait_first_ready()
-        return patroni.admin_url(config, nodes)
+        return plan.admin_url
 
     def _simulators_outside_cluster(self) -> list[str]:
         """Return the services whose records must survive a failover, because they stand for another company's."""
-        names = self._options.service_names if self._options.high_availability else ()
+        names = self._options.service_names if self._options.high_availability is not None else ()
         return [name for name in names if self._system.services[name].deploy.simulates]
 
     async def _provision_databases(self, names: tuple[str, ...]) -> None:
@@ -298,7 +301,7 @@ class Supervisor:
                     self._home,
                     partial(self._next_environ, name),
                     len(self._names),
-                    self._options.disabled_safeguards.get(service_name(name), ""),
+                    self._options.entry_points.get(service_name(name), ()),
                     fork=self._options.fast_restarts,
                     development=self._options.development,
                 ),
@@ -403,6 +406,8 @@ class Supervisor:
             await asyncio.gather(
                 *(monitor.stop() for name, monitor in self._monitors.items() if service_name(name) in stage)
             )
+        for monitors in reversed(self._cluster_stages):
+            await asyncio.gather(*(monitor.stop() for monitor in monitors))
 
     @contextmanager
     def _signal_handlers(self) -> Iterator[None]:

@@ -19,6 +19,7 @@ from dockyard.runtime.process_liveness import ProcessIdentity, identify_process,
 from shop.service_names import SERVICE_NAMES
 from tests import forked_module_runner
 from tests.conftest import private_port_offset
+from tests.examples.travel_copy import TRAVEL
 from tests.shop_system import SHOP
 
 DOCKYARD = (sys.executable, "-m", "dockyard_cli")
@@ -254,6 +255,11 @@ def test_service_logs_include_all_replicas(home: Path) -> None:
     assert logged_processes() == logged_processes("ord_1") == {"order", "order-2", "payment"}
     assert logged_processes("order") == {"order", "order-2"}
     assert logged_processes("order-2") == {"order-2"}
+
+
+def test_ha_is_refused_in_a_system_whose_plugin_has_no_cluster(home: Path) -> None:
+    result = run_cli("up", "--ha", "--home", str(home), DOCKYARD_SYSTEM=str(TRAVEL / "dockyard.toml"))
+    assert (result.returncode, "--ha needs a plugin" in result.stderr) == (3, True)
 
 
 def test_ha_refuses_an_external_server_and_the_data_of_a_single_server(home: Path) -> None:

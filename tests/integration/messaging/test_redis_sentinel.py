@@ -9,8 +9,9 @@ from redis import exceptions
 
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis
-from dockyard_cli import HOST, SentinelGroup, run_sentinel_group
+from dockyard_cli import HOST
 from dockyard_cli.local.preflight import check_redis
+from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
 from tests.integration.messaging.test_redis_failover_and_config import WRITES, check, server_port

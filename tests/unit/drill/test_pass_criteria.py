@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from dockyard_cli.run_without_safeguards import safeguards_without
 from lab.commands.drill import SUMMARIES
 from lab.commands.options import load_plotter
 from lab.drill.definition import VIOLATIONS_METRIC
 from lab.drill.registry import DRILLS
 from lab.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
+from lab.run_without_safeguards import safeguards_without
 
 DRILL = replace(
     DRILLS["overload"],

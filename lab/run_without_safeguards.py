@@ -1,6 +1,6 @@
 """Entry point that runs a service with safeguards such as its circuit breaker or rate limit disabled.
 
-Usage: `python -m dockyard_cli.run_without_safeguards SERVICE NAME[,NAME]`.
+Usage: `python -m lab.run_without_safeguards NAME[,NAME] PACKAGE`.
 
 Drills and tests use it to show what goes wrong without a safeguard. It is not part of the services' image.
 """
@@ -116,7 +116,7 @@ def safeguards_without(names: str) -> SafeguardFactories:
     )
 
 
-def main(service: str, names: str) -> int:
+def main(names: str, service: str) -> int:
     """Run a service with the safeguards in `names`, such as its circuit breaker, disabled. Return its exit code."""
     process = serve.load_definition(service)
     build = partial(process.build, safeguards=safeguards_without(names))  # type: ignore[call-arg]

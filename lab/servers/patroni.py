@@ -3,26 +3,31 @@
 See docs/failover.md.
 """
 
+import asyncio
 import json
 import os
 import signal
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import httpx
+import msgspec
 
-from dockyard.runtime.process_liveness import ProcessIdentity, identify_process
+from dockyard.errors import NotFoundError
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.options import ClusterNodePorts, HighAvailability
+from dockyard_cli.local.database_cluster import ClusterMember, ClusterPlan, ClusterStatus, DatabaseCluster
+from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.os_user import chown, find_blocking_directory, server_user
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.process_monitor import Process, SupervisedProcessSpec
+from dockyard_cli.local.processes import send_signal
 from dockyard_cli.local.server_executables import find_executables
-from dockyard_cli.local.state import write_private
+from dockyard_cli.local.state import ClusterNodes, write_private
 from dockyard_cli.system import HOST
 
 # The leader's lease lasts `ttl` seconds, and 20 is the least that Patroni allows. A primary that cannot renew it stops
@@ -31,31 +36,105 @@ TIMEOUTS = {"ttl": 20, "loop_wait": 2, "retry_timeout": 8}
 API_TIMEOUT_SECONDS = 2.0
 READY_POLL_SECONDS = 0.25
 STOP_TIMEOUT_SECONDS = 20.0
+CLUSTER_NODES = 3
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterMember:
-    """One PostgreSQL server, as Patroni reports it.
+class ClusterNodePorts:
+    """The ports of one node of a local PostgreSQL cluster: its server, Patroni's API and its etcd member."""
+
+    postgres: int
+    patroni: int
+    etcd: int
+    etcd_peer: int
+
+
+@dataclass(frozen=True, slots=True)
+class HighAvailability:
+    """Options for running PostgreSQL as a cluster of three nodes under Patroni.
 
     Attributes:
-        name: The name of its Patroni process, such as `patroni-1`.
-        role: "leader", "quorum_standby" or "replica".
-        state: "running" for a working leader, and "streaming" for a working standby.
+        synchronous: False to acknowledge commits before a standby has them, so that a failover can lose them.
+        nodes: The ports of the nodes. Empty reuses the previous ones, or picks free ones.
+        proxies: For drills: per node, the ports of TCP proxies to its own ports. The other nodes reach its server and
+            its API through them, and it reaches etcd through them. The services always connect directly.
     """
 
-    name: str
-    role: str
-    state: str
+    synchronous: bool = True
+    nodes: tuple[ClusterNodePorts, ...] = ()
+    proxies: tuple[ClusterNodePorts, ...] = ()
 
-    @property
-    def is_working(self) -> bool:
-        return self.state == ("running" if self.role == "leader" else "streaming")
+    def with_free_ports(self) -> "HighAvailability":
+        """Return a copy whose nodes have ports that are free at the moment."""
+        nodes = (ClusterNodePorts(free_port(), free_port(), free_port(), free_port()) for _ in range(CLUSTER_NODES))
+        return replace(self, nodes=tuple(nodes))
+
+    def apply(self, options: PlatformOptions) -> PlatformOptions:
+        """Return a copy of a platform's options that runs this cluster."""
+        return replace(options, high_availability=asdict(self))
 
 
-async def fetch_members(node: ClusterNodePorts) -> list[ClusterMember]:
-    """Return the cluster's members as one node sees them, or an empty list if the node does not respond."""
-    members = (await _get(node.patroni, "/cluster")).get("members", [])
+class PatroniCluster(DatabaseCluster):
+    """The cluster that the lab's plugin gives to the supervisor. Its options are the fields of `HighAvailability`."""
+
+    def plan(self, config: postgres.PostgresConfig, options: Mapping[str, Any]) -> ClusterPlan:
+        check_patroni_installed()
+        cluster = msgspec.convert(options, HighAvailability)
+        nodes = cluster.nodes or _parse_nodes(self.nodes) or cluster.with_free_ports().nodes
+        admin_url = config.admin_url.replace(f"{HOST}:{config.port}", _addresses([node.postgres for node in nodes]))
+        etcd = [_etcd_spec(self.home, nodes, index) for index in range(len(nodes))]
+        patroni = _patroni_specs(self.home, config, replace(cluster, nodes=nodes))
+        return ClusterPlan(tuple(map(asdict, nodes)), admin_url, [etcd, patroni])
+
+    async def inspect(self, failed: Collection[str]) -> ClusterStatus:
+        # etcd keeps a node's last report until its lease expires.
+        members = [
+            replace(member, state="unknown") if member.name in failed else member
+            for member in await fetch_members(self.nodes)
+        ]
+        ports: dict[str, tuple[int, ...]] = {}
+        for number, node in enumerate(_parse_nodes(self.nodes), 1):
+            ports |= {f"patroni-{number}": (node.postgres, node.patroni), f"etcd-{number}": (node.etcd,)}
+        return ClusterStatus(members, [*_find_problems(members)], ports)
+
+
+def _parse_nodes(nodes: ClusterNodes) -> tuple[ClusterNodePorts, ...]:
+    return tuple(ClusterNodePorts(**ports) for ports in nodes)
+
+
+async def fetch_members(nodes: ClusterNodes) -> list[ClusterMember]:
+    """Return the servers of the cluster, or an empty list if no node responds.
+
+    A member's role is "leader", "quorum_standby" or "replica".
+    """
+    views = await asyncio.gather(*(_get(node.patroni, "/cluster") for node in _parse_nodes(nodes)))
+    members = max((view.get("members", []) for view in views), key=len)
     return [ClusterMember(member["name"], member["role"], member.get("state", "")) for member in members]
+
+
+def is_working(member: ClusterMember) -> bool:
+    return member.state == ("running" if member.role == "leader" else "streaming")
+
+
+def _find_problems(members: Sequence[ClusterMember]) -> Iterator[str]:
+    working = [member for member in members if is_working(member)]
+    if not any(member.role == "leader" for member in working):
+        yield "the PostgreSQL cluster has no working primary: Patroni promotes a standby within about 30 s"
+    elif len(working) == 1:
+        yield "the PostgreSQL primary has no working standby, so writes are blocked: see `dockyard logs patroni-1`"
+    elif len(working) < CLUSTER_NODES:
+        yield "the PostgreSQL primary has only one working standby: writes are blocked if that fails too"
+
+
+def kill_server(home: PlatformHomeDirectory, name: str) -> None:
+    """Kill the PostgreSQL server of the Patroni process `name`, which restarts it unless it is suspended.
+
+    Raises:
+        NotFoundError: If the server is not running.
+    """
+    server = postgres.find_server(_data_directory(home, name))
+    if server is None or not send_signal(server, signal.SIGKILL):
+        raise NotFoundError(f"the PostgreSQL server of {name} is not running")
 
 
 def check_patroni_installed() -> None:
@@ -68,16 +147,6 @@ def check_patroni_installed() -> None:
                 f"Patroni cannot run as root, and other users cannot enter {blocker}: "
                 "install Patroni and its Python outside that directory"
             )
-
-
-def admin_url(config: postgres.PostgresConfig, nodes: Sequence[ClusterNodePorts]) -> str:
-    """Return the superuser's URL, which lists every server."""
-    return config.admin_url.replace(f"{HOST}:{config.port}", _addresses([node.postgres for node in nodes]))
-
-
-def etcd_specs(home: PlatformHomeDirectory, nodes: Sequence[ClusterNodePorts]) -> list[SupervisedProcessSpec]:
-    """Return the supervisor's instructions for the members of the etcd cluster."""
-    return [_etcd_spec(home, nodes, index) for index in range(len(nodes))]
 
 
 def etcd_command(program: Path, directory: Path, ports: Sequence[tuple[int, int]], index: int) -> list[str]:
@@ -119,7 +188,7 @@ def _etcd_spec(home: PlatformHomeDirectory, nodes: Sequence[ClusterNodePorts], i
     )
 
 
-def patroni_specs(
+def _patroni_specs(
     home: PlatformHomeDirectory, config: postgres.PostgresConfig, cluster: HighAvailability
 ) -> list[SupervisedProcessSpec]:
     """Write the configuration of each Patroni node, and return the supervisor's instructions for them.
@@ -129,7 +198,7 @@ def patroni_specs(
     Raises:
         HostEnvironmentError: If Patroni or PostgreSQL is not installed.
     """
-    version = postgres.read_data_version(data_directory(home, "patroni-1"))
+    version = postgres.read_data_version(_data_directory(home, "patroni-1"))
     binaries = postgres.find_binaries(os.environ.get("PATH", ""), major=version)
     binaries = postgres.ensure_accessible(binaries, config.user, home.path / "installed")
     specs = []
@@ -140,7 +209,7 @@ def patroni_specs(
         settings = _node_settings(name, index, cluster, config)
         settings["postgresql"] |= {
             "bin_dir": str(binaries.directory),
-            "data_dir": str(data_directory(home, name)),
+            "data_dir": str(_data_directory(home, name)),
             "pgpass": str(path.with_name("pgpass")),
         }
         write_private(path, json.dumps(settings, indent=2).encode())  # JSON is a subset of YAML.
@@ -150,20 +219,9 @@ def patroni_specs(
     return specs
 
 
-def data_directory(home: PlatformHomeDirectory, name: str) -> Path:
+def _data_directory(home: PlatformHomeDirectory, name: str) -> Path:
     """Return the PostgreSQL data directory of the Patroni process `name`."""
     return home.path / name / "data"
-
-
-def find_server(home: PlatformHomeDirectory, name: str) -> ProcessIdentity | None:
-    """Return the PostgreSQL server that the Patroni process `name` has started, if it is running. Needs Linux."""
-    data = data_directory(home, name)
-    try:
-        pid = int((data / postgres.PID_FILE).read_text().partition("\n")[0])
-        # The pid file may be stale. A server's working directory is its data directory.
-        return identify_process(pid) if data.samefile(f"/proc/{pid}/cwd") else None
-    except (OSError, ValueError):
-        return None
 
 
 def _node_settings(name: str, index: int, cluster: HighAvailability, config: postgres.PostgresConfig) -> dict[str, Any]:
@@ -247,10 +305,7 @@ def _patroni_spec(
 def _find_program(name: str) -> Path:
     program = next(find_executables(name, os.environ.get("PATH", "")), None)
     if program is None:
-        raise HostEnvironmentError(
-            f"a PostgreSQL cluster needs {name} on the PATH: install etcd and `patroni[etcd3,psycopg3]`, "
-            "or run `make install-ha` in Dockyard's repository"
-        )
+        raise HostEnvironmentError(f"a PostgreSQL cluster needs {name} on the PATH: run `make install-ha`")
     return program
 
 

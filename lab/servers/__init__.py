@@ -1,0 +1,1 @@
+"""Launchers of replicated servers on one machine, for experiments with failovers."""
