@@ -40,7 +40,7 @@ class ClusterMember:
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """What `dockyard status` shows about a cluster. `ports` has the ports of each process, by name."""
+    """A cluster's part of `dockyard status`. `ports` has the ports of each process, by name."""
 
     members: Sequence[ClusterMember] = ()
     problems: Sequence[str] = ()
