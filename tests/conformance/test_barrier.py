@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Protocol
 
-import asyncpg
 import pytest
 import pytest_asyncio
 from sqlalchemy import text
@@ -22,7 +21,7 @@ from dockyard.participant.barrier import (
     KeyReusedVerdict,
     Operation,
 )
-from dockyard.participant.postgres_barrier import BARRIER_DDL, PostgresBarrier
+from dockyard.participant.postgres_barrier import PostgresBarrier
 from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
 from tests.waiting import until
@@ -66,11 +65,7 @@ class AutocommitPostgresBarrier:
 
 @pytest_asyncio.fixture
 async def postgres(make_database: DatabaseFactory) -> AsyncIterator[AutocommitPostgresBarrier]:
-    url = await make_database("barrier")
-    connection = await asyncpg.connect(url)
-    for statement in BARRIER_DDL:
-        await connection.execute(statement)
-    await connection.close()
+    url = await make_database("barrier", seed_sql=("SELECT 1",))
     database = Database.open(url, 4, "test")
     yield AutocommitPostgresBarrier(database)
     await database.close()

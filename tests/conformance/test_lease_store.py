@@ -9,7 +9,7 @@ from sqlalchemy import text
 
 from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
 from dockyard.cluster.lease_store import LEASE_LOST, LeaseStore, Member
-from dockyard.cluster.postgres_lease_store import LEASES_DDL, PostgresLeaseStore
+from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.runtime.clock import SystemClock
@@ -42,10 +42,7 @@ async def store(request: pytest.FixtureRequest, make_database: MakeDatabase) -> 
         yield opened
         await opened.close()
         return
-    database = Database.open(await make_database("leases"), 2, "test")
-    async with database.transaction() as connection:
-        for statement in LEASES_DDL:
-            await connection.execute(text(statement))
+    database = Database.open(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
     yield PostgresLeaseStore(database, TTL_SECONDS)
     await database.close()
 
@@ -125,10 +122,7 @@ async def test_unreachable_etcd_raises_unavailable() -> None:
 
 
 async def test_dead_member_is_dropped_after_the_database_clock_is_set_back(make_database: MakeDatabase) -> None:
-    database = Database.open(await make_database("leases"), 2, "test")
-    async with database.transaction() as connection:
-        for statement in LEASES_DDL:
-            await connection.execute(text(statement))
+    database = Database.open(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
     store = PostgresLeaseStore(database, TTL_SECONDS)
     _, alive = await store.acquire("dead"), await store.acquire("alive")
     # Moving every expiry into the future has the same effect as setting the clock back.

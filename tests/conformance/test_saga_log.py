@@ -33,7 +33,7 @@ from dockyard.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from dockyard.saga.postgres_log import SAGA_DDL, PostgresSagaLog, insert_sagas
+from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from tests.fakes.saga_log import MemorySagaLog
 from tests.transaction_rollback import rolled_back
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -85,10 +85,7 @@ class SagaLogUnderTest:
 
 @asynccontextmanager
 async def _postgres(make_database: MakeDatabase) -> AsyncIterator[Database]:
-    database = Database.open(await make_database("saga-log"), 4, "test")
-    async with database.transaction() as connection:
-        for statement in SAGA_DDL:
-            await connection.execute(text(statement))
+    database = Database.open(await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test")
     yield database
     await database.close()
 
@@ -412,11 +409,9 @@ async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(dat
 
 
 async def test_the_sweep_reads_an_index_and_not_the_table(database: Database, make_database: MakeDatabase) -> None:
-    url = await make_database("saga-plan")
+    url = await make_database("saga-plan", seed_sql=("SELECT 1",))
     connection = await asyncpg.connect(url)
     try:
-        for statement in SAGA_DDL:
-            await connection.execute(statement)
         await connection.execute(
             """
             INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)

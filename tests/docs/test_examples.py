@@ -52,4 +52,4 @@ def test_the_example_of_a_target_file_loads(tmp_path: Path) -> None:
 
 def test_the_statement_after_a_restore_is_that_of_the_migration() -> None:
     statement = read_block("docs/postgresql.md", "sql").removesuffix(";")
-    assert f'"{statement}"' in (ROOT / "libs/dockyard/eventsourcing/store.py").read_text()
+    assert f'"{statement}"' in (ROOT / "libs/dockyard/migrations/versions/v1_initial.py").read_text()

@@ -13,21 +13,6 @@ from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.participant.barrier import BarrierKey, Operation
 
-DEFERRED_EVENTS_DDL = (
-    """
-    CREATE TABLE deferred_events (
-        transaction_id text COLLATE "C" NOT NULL,
-        step text COLLATE "C" NOT NULL,
-        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo')),
-        cause text COLLATE "C" NOT NULL,
-        data bytea NOT NULL,
-        traceparent text COLLATE "C" NOT NULL,
-        deferred_at timestamptz NOT NULL DEFAULT now(),
-        PRIMARY KEY (transaction_id, step, operation)
-    )
-    """,
-)
-
 # One row per command: a duplicate that arrives before the outcome adds no second event.
 INSERT_EVENTS = text(
     """

@@ -11,16 +11,6 @@ from dockyard.cluster.lease import LEASE_TTL_SECONDS_MAX
 from dockyard.cluster.lease_store import Member, lease_lost_error
 from dockyard.db.database import Database
 
-LEASES_DDL = (
-    """
-    CREATE TABLE replica_leases (
-        token bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        process text COLLATE "C" NOT NULL,
-        expires_at timestamptz NOT NULL
-    ) WITH (fillfactor = 50)
-    """,
-)
-
 _TTL_PARAM = bindparam("seconds", type_=Double)
 ACQUIRE = text(
     """

@@ -46,6 +46,8 @@ LOCK_RETRY_DELAY_SECONDS = 1.0
 
 _ENVIRONMENT = Path(__file__).parent / "alembic_env"
 _DUPLICATE_TABLE = "42P07"
+# The SQLSTATE of `RAISE`, with which a migration refuses a database.
+_RAISED = "P0001"
 _OLDEST_CODE = "oldest_code="
 # The comment on each table that the framework's migrations create.
 _FRAMEWORK_TABLE = "Managed by Dockyard"
@@ -172,8 +174,8 @@ async def migrate(url: str, directory: Path | None = None) -> bool:
         True if the schema was changed.
 
     Raises:
-        StartupError: If the server is not usable, a table to create already exists, or other transactions held the
-            locks during every attempt.
+        StartupError: If the server is not usable, a table to create already exists, a migration refuses the database,
+            or other transactions held the locks during every attempt.
     """
     async with _open_engine(url) as engine:
         for _ in range(LOCK_ATTEMPTS):
@@ -185,6 +187,10 @@ async def migrate(url: str, directory: Path | None = None) -> bool:
                     raise SchemaMismatchError(
                         f"database {postgres.database_name(url)} cannot be migrated ({error.orig}):"
                         " rename that table, or use an empty database"
+                    ) from error
+                if sqlstate(error) == _RAISED:
+                    raise SchemaMismatchError(
+                        f"database {postgres.database_name(url)} cannot be migrated: {error.orig}"
                     ) from error
                 if sqlstate(error) not in (LOCK_TIMEOUT, DEADLOCK):
                     raise

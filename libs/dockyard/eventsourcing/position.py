@@ -23,41 +23,13 @@ from dockyard.errors import InvalidRequestError
 
 # The position before the first event.
 START_POSITION = 0
-# An advisory lock key is a 16-bit tag followed by a 48-bit position. The tag prevents clashes with other locks.
-ADVISORY_LOCK_TAG = 0x4456
+# A position must fit into the 48 bits that an advisory lock's key has for it.
 POSITION_MAX = 2**48 - 1
 
 # The last position allocated by any transaction, committed or not.
 LAST_POSITION_SQL = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
 SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 
-POSITIONS_DDL = (
-    "CREATE UNIQUE INDEX events_by_sequence ON events (sequence)",
-    f"""
-    CREATE FUNCTION lock_event_watermark() RETURNS trigger LANGUAGE plpgsql AS $$
-    BEGIN
-        PERFORM pg_advisory_xact_lock_shared(({ADVISORY_LOCK_TAG}::bigint << 48) + {LAST_POSITION_SQL});
-        RETURN NULL;
-    END
-    $$
-    """,
-    """
-    CREATE TRIGGER events_lock_watermark BEFORE INSERT ON events
-       FOR EACH STATEMENT EXECUTE FUNCTION lock_event_watermark()
-    """,
-    # VOLATILE gives each of the two statements its own snapshot, so the locks are read after the sequence.
-    f"""
-    CREATE FUNCTION settled_events(OUT settled bigint, OUT newest bigint) LANGUAGE plpgsql VOLATILE AS $$
-    BEGIN
-        newest := {LAST_POSITION_SQL};
-        SELECT least(newest, min(((classid::bigint & 65535) << 32) + objid::bigint)) INTO settled
-          FROM pg_locks
-         WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = {ADVISORY_LOCK_TAG} AND granted
-           AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
-    END
-    $$
-    """,  # noqa: S608  (constants)
-)
 
 # Selects the watermark and the last allocated position. Read the events in a later statement, because this statement's
 # snapshot may be too old to include all events up to the watermark.

@@ -20,27 +20,6 @@ from dockyard.eventsourcing.position import LAST_POSITION_SQL
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
 
-PROJECTIONS_DDL = (
-    """
-    CREATE TABLE projections (
-        name text COLLATE "C" PRIMARY KEY,
-        sequence bigint NOT NULL
-    ) WITH (fillfactor = 50)
-    """,
-    """
-    CREATE TABLE quarantined_streams (
-        projection text COLLATE "C" NOT NULL,
-        stream_id text COLLATE "C" NOT NULL,
-        reason text COLLATE "C" NOT NULL,
-        from_position bigint NOT NULL DEFAULT 0,
-        attempts int NOT NULL DEFAULT 1,
-        since timestamptz NOT NULL DEFAULT now(),
-        retry_at timestamptz NOT NULL,
-        PRIMARY KEY (projection, stream_id)
-    )
-    """,
-)
-
 # One transaction applies at most this many events.
 BATCH_SIZE_MAX = 500
 # Upper limit of a quarantined stream's retry delay, which starts at one second and doubles.

@@ -13,45 +13,7 @@ from sqlalchemy import Text, bindparam, text
 
 from dockyard.db.batch_sql import integer_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
-from dockyard.eventsourcing.position import POSITIONS_DDL, SELECT_LAST_POSITION, SELECT_WATERMARK
-
-EVENTS_DDL = (
-    """
-    CREATE TABLE event_streams (
-        stream_id text COLLATE "C" NOT NULL,
-        version int NOT NULL,
-        stream_type text COLLATE "C" NOT NULL,
-        PRIMARY KEY (stream_id, stream_type)
-    ) WITH (fillfactor = 70)
-    """,
-    """
-    CREATE TABLE events (
-        sequence bigint GENERATED ALWAYS AS IDENTITY,
-        stream_id text COLLATE "C" NOT NULL,
-        version int NOT NULL,
-        type text COLLATE "C" NOT NULL,
-        data jsonb NOT NULL,
-        traceparent text COLLATE "C" NOT NULL,
-        recorded_at timestamptz NOT NULL,
-        stream_type text COLLATE "C" NOT NULL,
-        schema_version int NOT NULL DEFAULT 1,
-        PRIMARY KEY (stream_id, stream_type, version)
-    )
-    """,
-    # Events are immutable, even for the service's own role, which owns the table.
-    "REVOKE UPDATE, DELETE, TRUNCATE ON events FROM CURRENT_USER",
-    """
-    CREATE TABLE snapshots (
-        stream_id text COLLATE "C" NOT NULL,
-        stream_type text COLLATE "C" NOT NULL,
-        version int NOT NULL,
-        schema text COLLATE "C" NOT NULL,
-        state json NOT NULL,
-        PRIMARY KEY (stream_id, stream_type)
-    )
-    """,
-    *POSITIONS_DDL,
-)
+from dockyard.eventsourcing.position import SELECT_LAST_POSITION, SELECT_WATERMARK
 
 # Advances each stream from its expected version and inserts its events. A stream at another version gets no events and
 # is omitted from the result. Streams are locked in ID order to prevent deadlocks. An event gets its position while its

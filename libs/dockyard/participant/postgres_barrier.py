@@ -22,48 +22,6 @@ from dockyard.participant.barrier import (
     evaluate_claim,
 )
 
-BARRIER_DDL = (
-    """
-    CREATE TABLE barrier (
-        transaction_id text COLLATE "C" NOT NULL,
-        step text COLLATE "C" NOT NULL,
-        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
-        fingerprint bytea NOT NULL,
-        result bytea,
-        inserted_by text COLLATE "C" NOT NULL CHECK (inserted_by IN ('do', 'undo', 'confirm')),
-        created_at timestamptz NOT NULL DEFAULT now(),
-        mode text COLLATE "C" NOT NULL DEFAULT 'immediate' CHECK (mode IN ('immediate', 'reserve', 'prepare')),
-        action text COLLATE "C" NOT NULL DEFAULT '',
-        coordinator text COLLATE "C" NOT NULL DEFAULT '',
-        PRIMARY KEY (transaction_id, step, operation)
-    ) WITH (fillfactor = 70)
-    """,
-    # Clients' idempotency keys are purged by age. Transactions are purged by the timestamp in their ids.
-    "CREATE INDEX barrier_keys_by_age ON barrier (created_at) WHERE transaction_id LIKE 'key:%'",
-    # The rows of transactions whose id is in the range (after, upto] may have been purged.
-    """
-    CREATE TABLE barrier_purge_watermark (
-        after text COLLATE "C" PRIMARY KEY,
-        upto text COLLATE "C" NOT NULL
-    )
-    """,
-    # See `dockyard.participant.holds`.
-    """
-    CREATE TABLE holds (
-        transaction_id text COLLATE "C" NOT NULL,
-        step text COLLATE "C" NOT NULL,
-        action text COLLATE "C" NOT NULL,
-        coordinator text COLLATE "C" NOT NULL,
-        mode text COLLATE "C" NOT NULL CHECK (mode IN ('reserve', 'prepare')),
-        fingerprint bytea NOT NULL,
-        result bytea NOT NULL,
-        expires_at timestamptz NOT NULL,
-        PRIMARY KEY (transaction_id, step)
-    )
-    """,
-    "CREATE INDEX holds_by_expiry ON holds (expires_at)",
-)
-
 
 def may_be_purged_sql(transaction_id: str) -> str:
     """Return an SQL condition that is true if a transaction's idempotency records may have been purged.

@@ -26,41 +26,6 @@ from dockyard.saga.log import (
 from dockyard.saga.log_entries import AnyLogEntry
 from dockyard.telemetry.logs import get_logger
 
-SAGA_DDL = (
-    """
-    CREATE TABLE sagas (
-        saga_id text COLLATE "C" PRIMARY KEY,
-        saga text COLLATE "C" NOT NULL,
-        version int NOT NULL,
-        status text COLLATE "C" NOT NULL DEFAULT 'running'
-            CHECK (status IN ('running', 'compensating', 'parked', 'ended')),
-        input jsonb NOT NULL,
-        traceparent text COLLATE "C" NOT NULL,
-        started_at timestamptz NOT NULL,
-        updated_at timestamptz NOT NULL,
-        outcome text COLLATE "C" NOT NULL DEFAULT '',
-        parked_reason text COLLATE "C" NOT NULL DEFAULT '',
-        owner_token bigint NOT NULL DEFAULT 0,
-        sensitive text[] COLLATE "C" NOT NULL DEFAULT '{}',
-        decision text COLLATE "C" NOT NULL DEFAULT '' CHECK (decision IN ('', 'commit', 'abort')),
-        abort_code text COLLATE "C" NOT NULL DEFAULT '',
-        abort_message text COLLATE "C" NOT NULL DEFAULT ''
-    ) WITH (fillfactor = 70)
-    """,
-    "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'compensating')",
-    "CREATE INDEX sagas_parked ON sagas (updated_at) WHERE status = 'parked'",
-    "CREATE INDEX sagas_parked_by_id ON sagas (saga_id) WHERE status = 'parked'",
-    """
-    CREATE TABLE saga_log (
-        saga_id text COLLATE "C" NOT NULL,
-        seq int NOT NULL,
-        at timestamptz NOT NULL,
-        entry jsonb NOT NULL,
-        PRIMARY KEY (saga_id, seq)
-    )
-    """,
-)
-
 # Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
 INSERT_SAGAS = text(
     """
@@ -261,7 +226,7 @@ async def _resolve_resumed_statuses(
 
 
 class PostgresSagaLog:
-    """A saga log stored in PostgreSQL, in the tables of `SAGA_DDL`."""
+    """A saga log stored in PostgreSQL, in the tables `sagas` and `saga_log`."""
 
     def __init__(self, database: Database) -> None:
         self._database = database

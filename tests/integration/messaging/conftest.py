@@ -2,13 +2,11 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-import asyncpg
 import pytest
 import pytest_asyncio
 
 from dockyard import Service, ServiceSettings
 from dockyard.db import migrate
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 from tests.redis_namespace import NAMESPACE
@@ -39,11 +37,7 @@ def new_service(make_database: DatabaseFactory, clean_redis: str) -> ServiceFact
 
 @pytest_asyncio.fixture
 async def harness(make_database: DatabaseFactory, clean_redis: str) -> AsyncIterator[MessagingHarness]:
-    url = await make_database("messaging")
-    connection = await asyncpg.connect(url)
-    for statement in (*OUTBOX_DDL, *INBOX_DDL, EFFECTS_DDL):
-        await connection.execute(statement)
-    await connection.close()
+    url = await make_database("messaging", seed_sql=[EFFECTS_DDL])
     harness = MessagingHarness(url, clean_redis)
     # A consumer that starts after events were published would first wait for their verification.
     for consumer in harness.consumers.values():

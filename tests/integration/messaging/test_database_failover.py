@@ -6,8 +6,8 @@ from contextlib import suppress
 import pytest
 import pytest_asyncio
 
+from dockyard.db import migrate
 from dockyard.errors import UnavailableError
-from dockyard.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from tests.integration.messaging.harness import (
     EFFECTS_DDL,
     GROUPS,
@@ -31,8 +31,9 @@ def server() -> Iterator[PrivatePostgres]:
 async def harness(server: PrivatePostgres, clean_redis: str) -> AsyncIterator[MessagingHarness]:
     """Provide a harness that has delivered and purged `KEPT`, and whose server has a snapshot of that state."""
     harness = MessagingHarness(server.url, clean_redis)
-    for statement in ("DROP SCHEMA public CASCADE", "CREATE SCHEMA public", *OUTBOX_DDL, *INBOX_DDL, EFFECTS_DDL):
+    for statement in ("DROP SCHEMA public CASCADE", "CREATE SCHEMA public", EFFECTS_DDL):
         await harness.rows(statement)
+    await migrate(server.url)
     await harness.send(*KEPT)
     await harness.deliver()
     await harness.publish()

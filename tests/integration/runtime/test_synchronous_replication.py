@@ -14,10 +14,9 @@ import pytest_asyncio
 from sqlalchemy import text
 
 from dockyard.db import database as databases
-from dockyard.db import replication
+from dockyard.db import migrate, replication
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.messaging.database_schema import OUTBOX_DDL
 from dockyard.messaging.outbox import Outbox
 from dockyard.messaging.relay import OutboxRelay
 from dockyard.participant.prepared_transactions import PreparedTransactionStore
@@ -118,8 +117,7 @@ async def test_a_commit_that_a_restart_made_visible_is_not_read_until_it_is_repl
 async def test_an_event_that_a_restart_made_visible_is_not_published_until_it_is_replicated(
     server: PrivatePostgres,
 ) -> None:
-    for statement in OUTBOX_DDL:
-        await query(server, statement)
+    await migrate(server.url)
     async with open_database(server.url) as database:
         relay = OutboxRelay(database, MemoryBroker(), "trips", [TOPIC], SystemClock())
         await relay.step()

@@ -21,26 +21,6 @@ from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
 from dockyard.participant.results import StoredResult
 
-EXTERNAL_CALLS_DDL = (
-    """
-    CREATE TABLE external_calls (
-        transaction_id text COLLATE "C" NOT NULL,
-        step text COLLATE "C" NOT NULL,
-        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
-        action text COLLATE "C" NOT NULL,
-        mode text COLLATE "C" NOT NULL,
-        coordinator text COLLATE "C" NOT NULL,
-        hold_timeout_ms int NOT NULL,
-        fingerprint bytea NOT NULL,
-        kind text COLLATE "C",
-        argument bytea NOT NULL,
-        attempted boolean NOT NULL,
-        created_at timestamptz NOT NULL DEFAULT now(),
-        PRIMARY KEY (transaction_id, step, operation)
-    )
-    """,
-)
-
 _COLUMNS = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
 # The first condition is redundant. Without it, a plan made while a table is small may scan its whole index.
 _IN_STEPS = """

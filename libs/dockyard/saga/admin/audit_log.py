@@ -10,35 +10,6 @@ from dockyard.errors import IdempotencyKeyReusedError
 from dockyard.runtime.request_context import callers_key
 from dockyard.saga.admin.types import OperatorAction, OperatorActionType, OperatorRequest
 
-OPERATOR_ACTIONS_DDL = (
-    """
-    CREATE TABLE operator_actions (
-        action_id text COLLATE "C" PRIMARY KEY,
-        idempotency_key text COLLATE "C" NOT NULL,
-        fingerprint bytea NOT NULL,
-        transaction_id text COLLATE "C" NOT NULL,
-        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip', 'compensate', 'close')),
-        step text COLLATE "C" NOT NULL,
-        operator text COLLATE "C" NOT NULL CHECK (operator <> ''),
-        justification text COLLATE "C" NOT NULL CHECK (justification <> ''),
-        evidence text COLLATE "C" NOT NULL CHECK (evidence <> '' OR action_type <> 'skip'),
-        outcome text COLLATE "C" NOT NULL,
-        rejected boolean NOT NULL,
-        at timestamptz NOT NULL,
-        forced boolean NOT NULL DEFAULT false,
-        records text COLLATE "C" NOT NULL DEFAULT ''
-    )
-    """,
-    "CREATE INDEX operator_actions_by_transaction ON operator_actions (transaction_id, action_id)",
-    # A rejected action does not use up its idempotency key.
-    "CREATE UNIQUE INDEX operator_actions_idempotency_key ON operator_actions (idempotency_key) WHERE NOT rejected",
-    # Repeating a request that is rejected with the same code adds no row.
-    """
-    CREATE UNIQUE INDEX operator_actions_rejected ON operator_actions (idempotency_key, fingerprint, outcome)
-     WHERE rejected
-    """,
-)
-
 # A concurrent request with the same key waits here until the first one ends.
 INSERT = text(
     """
