@@ -28,10 +28,11 @@ from dockyard_cli.local import ports
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
-from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from tests import forked_platform, process_logs, tracing
 from tests.postgres_servers import running_postgres, server_directory
+from tests.server_processes import start_redis, stop_redis
 from tests.shop_system import SHOP
 from tests.temp_databases import TempDatabaseManager
 

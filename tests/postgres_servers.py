@@ -16,9 +16,8 @@ from dockyard_cli.local.postgres import (
     ensure_accessible,
     find_binaries,
     init_data_directory,
-    start_postgres,
-    stop_postgres,
 )
+from tests.server_processes import start_postgres, stop_postgres
 
 # Tests kill processes but never cut power, so data is safe once the kernel has it. Without fsync, creating and dropping
 # databases is five times as fast.

@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from dockyard.runtime.clock import SystemClock
-from dockyard_cli.local.polling import wait_ready, wait_until
+from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import is_free
+from tests.server_processes import wait_ready
 
 START_TIMEOUT_SECONDS = 120.0
 STOP_TIMEOUT_SECONDS = 20.0

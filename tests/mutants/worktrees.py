@@ -15,9 +15,10 @@ from importlib.util import cache_from_source
 from pathlib import Path
 
 from dockyard_cli.local.ports import free_port
-from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard_cli.local.redis import RedisConfig, find_redis
 from tests.architecture.source_files import ROOT
 from tests.mutants.mutant import Mutant
+from tests.server_processes import start_redis, stop_redis
 
 # A mutant that makes its tests hang does not count as caught. Its timeout exceeds the 60 seconds after which a wait in
 # `tests/waiting.py` fails. The baseline runs the tests of all mutants, which takes a few minutes.

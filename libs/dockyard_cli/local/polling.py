@@ -1,12 +1,10 @@
 """Blocking polling loops that wait for other processes to become ready or to exit."""
 
-import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard_cli.errors import HostEnvironmentError
+from dockyard.runtime.clock import Clock
 
 # Initial polling interval. One check takes well under a millisecond.
 POLL_INTERVAL_SECONDS = 0.01
@@ -36,36 +34,6 @@ def wait_until(condition: Callable[[], bool], clock: Clock, timeout_seconds: flo
 def pause(seconds: float = POLL_INTERVAL_SECONDS) -> None:
     """Sleep between two polls, blocking the thread."""
     time.sleep(seconds)  # noqa: TID251  (other processes run in real time and send no notification)
-
-
-def wait_ready(
-    process: "subprocess.Popen[bytes]",
-    is_ready: Callable[[], bool],
-    name: str,
-    log: Path,
-    *,
-    timeout_seconds: float,
-    clock: Clock | None = None,
-) -> None:
-    """Block until `is_ready` returns True for a process that was just started.
-
-    Raises:
-        HostEnvironmentError: If the process exits first, or if the timeout expires, which kills the process.
-    """
-    clock = clock or SystemClock()
-    deadline = clock.monotonic() + timeout_seconds
-    while not is_ready():
-        try:
-            code = process.wait(POLL_INTERVAL_SECONDS)
-        except subprocess.TimeoutExpired:
-            if clock.monotonic() > deadline:
-                process.kill()
-                process.wait()
-                raise HostEnvironmentError(f"{name} was not ready after {timeout_seconds:.0f} s; see {log}") from None
-        else:
-            raise HostEnvironmentError(
-                f"{name} exited with code {code} during startup: {last_error_line(log)} (see {log})"
-            )
 
 
 def last_error_line(log: Path) -> str:

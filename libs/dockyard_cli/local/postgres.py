@@ -14,15 +14,13 @@ from dockyard.runtime.process_liveness import ProcessIdentity, identify_process
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
-from dockyard_cli.local.polling import last_error_line, wait_ready
+from dockyard_cli.local.polling import last_error_line
 from dockyard_cli.local.server_executables import read_version, search_directories
 from dockyard_cli.system import HOST
 
 MAJOR_VERSION_MIN = 14
 SUPERUSER = "dockyard"
 INITDB_TIMEOUT_SECONDS = 60.0
-# Allows time to replay the WAL after a crash.
-START_TIMEOUT_SECONDS = 60.0
 STOP_TIMEOUT_SECONDS = 20.0
 PID_FILE = "postmaster.pid"
 # Until its first checkpoints, a server has no WAL segments to recycle, and commits wait while it fills each new one
@@ -237,23 +235,6 @@ def _fix_stale_pid_file(pid_file: Path) -> None:
         return  # No pid file, no such process, or no access to /proc.
 
 
-def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
-    """Start PostgreSQL and wait until it accepts connections.
-
-    Raises:
-        HostEnvironmentError: If the server exits or is not ready in time.
-    """
-    process = spawn_postgres(binaries, config)
-    wait_ready(
-        process,
-        lambda: accepts_connections(config.data, process.pid),
-        "PostgreSQL",
-        config.log,
-        timeout_seconds=START_TIMEOUT_SECONDS,
-    )
-    return process
-
-
 def find_server(data: Path) -> ProcessIdentity | None:
     """Return the PostgreSQL server that is running on a data directory, if there is one. Needs Linux."""
     try:
@@ -271,18 +252,6 @@ def accepts_connections(data: Path, pid: int) -> bool:
     except FileNotFoundError:
         return False
     return len(lines) >= 8 and lines[0].strip() == str(pid) and lines[7].strip() == "ready"
-
-
-def stop_postgres(process: "subprocess.Popen[bytes]") -> None:
-    """Stop PostgreSQL with a fast shutdown, which rolls back open transactions, and wait for it to exit."""
-    if process.poll() is None:
-        process.send_signal(signal.SIGINT)
-        try:
-            process.wait(STOP_TIMEOUT_SECONDS)
-        except subprocess.TimeoutExpired:
-            # Immediate shutdown. The next start replays the WAL.
-            process.send_signal(signal.SIGQUIT)
-            process.wait()
 
 
 def _environ() -> dict[str, str]:

@@ -4,22 +4,18 @@ import os
 import re
 import secrets
 import signal
-import socket
 import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
-from dockyard_cli.local.polling import wait_ready
 from dockyard_cli.local.server_executables import find_executables, read_version
 from dockyard_cli.system import HOST
 
 # The first version with XAUTOCLAIM.
 VERSION_MIN = (6, 2)
-START_TIMEOUT_SECONDS = 10.0
 STOP_TIMEOUT_SECONDS = 5.0
-PROBE_TIMEOUT_SECONDS = 1.0
 _VERSION = re.compile(r"v=(\d+)\.(\d+)")
 
 
@@ -74,17 +70,6 @@ def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]"
     )
 
 
-def start_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
-    """Start Redis and wait until it responds.
-
-    Raises:
-        HostEnvironmentError: If the server exits or is not ready in time.
-    """
-    process = spawn_redis(program, config)
-    wait_ready(process, lambda: is_responsive(config), "Redis", config.log, timeout_seconds=START_TIMEOUT_SECONDS)
-    return process
-
-
 def _render_config(config: RedisConfig) -> str:
     return "\n".join(
         (
@@ -102,24 +87,3 @@ def _render_config(config: RedisConfig) -> str:
             "",
         )
     )
-
-
-def is_responsive(config: RedisConfig) -> bool:
-    """Return whether Redis accepts the configured password, which rules out another server on its port."""
-    try:
-        with socket.create_connection((HOST, config.port), PROBE_TIMEOUT_SECONDS) as connection:
-            connection.sendall(f"AUTH {config.password}\r\n".encode())
-            return connection.recv(3) == b"+OK"
-    except OSError:
-        return False
-
-
-def stop_redis(process: "subprocess.Popen[bytes]") -> None:
-    """Stop Redis and wait for it to exit. Kill it if it does not exit in time."""
-    if process.poll() is None:
-        process.terminate()
-        try:
-            process.wait(STOP_TIMEOUT_SECONDS)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()

@@ -14,7 +14,6 @@ import pytest
 import redis.asyncio as redis_client
 
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import postgres
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.install_servers import CONDA_COMMANDS, WHEEL_REQUIREMENTS, install_from_conda, install_wheels
 from dockyard_cli.local.os_user import server_user
@@ -26,10 +25,10 @@ from dockyard_cli.local.postgres import (
     ensure_accessible,
     find_binaries,
     init_data_directory,
-    start_postgres,
 )
-from dockyard_cli.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.server_executables import WHEEL_BIN_DIRS, search_directories
+from tests.server_processes import start_postgres, start_redis, stop_postgres, stop_redis
 
 # The search path on which the test session finds its own servers.
 PATH = os.environ["PATH"]
@@ -160,7 +159,7 @@ async def check_serves(binaries: PostgresBinaries, work_dir: Path) -> None:
         with pytest.raises(asyncpg.InvalidPasswordError):
             await asyncpg.connect(replace(config, password="guessed").admin_url)
     finally:
-        postgres.stop_postgres(process)
+        stop_postgres(process)
     assert process.returncode == 0
     assert not (work_dir / "data.password").exists()
 
@@ -193,7 +192,7 @@ def test_postgres_starts_when_its_stale_pid_was_reused(work_dir: Path) -> None:
     )
     try:
         (config.data / PID_FILE).write_text(f"{unrelated.pid}\n{config.data}\n1798000000\n{config.port}\n\n\n")
-        postgres.stop_postgres(start_postgres(binaries, config))
+        stop_postgres(start_postgres(binaries, config))
         assert unrelated.poll() is None, "the unrelated process was killed"
     finally:
         unrelated.kill()
