@@ -1,5 +1,6 @@
 # One image for all services: `docker run IMAGE order` starts a service, and `docker run IMAGE order migrate` migrates its
-# database. The `tools` target adds the CLI. PYTHON_IMAGE must be a Debian image with Python 3.11 or newer and venv.
+# database. The `tools` target adds the CLI and lab/.
+# PYTHON_IMAGE must be a Debian image with Python 3.11 or newer and venv.
 ARG PYTHON_IMAGE=docker.io/library/python:3.15-slim-bookworm
 
 # hadolint ignore=DL3006
@@ -21,8 +22,10 @@ RUN /opt/dockyard/bin/pip uninstall --quiet --yes setuptools pip \
 COPY libs/pyproject.toml deploy/register_package.py /tmp/
 COPY libs/dockyard /srv/libs/dockyard
 COPY services /srv/services
-# The other .pyi files stay: the framework's packages read their lists of exports from them.
-RUN find /srv -name '*_pb2*.pyi' -delete \
+# No service needs the shop's commands or its audit. The .pyi files that are not generated stay: the framework's packages
+# read their lists of exports from them.
+RUN rm -r /srv/services/shop/cli /srv/services/shop/audit \
+ && find /srv -name '*_pb2*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
  && cp /srv/libs/dockyard/runtime/readiness_probe.py /opt/dockyard/ \
  && /opt/dockyard/bin/python /tmp/register_package.py
@@ -34,13 +37,11 @@ RUN --mount=type=secret,id=ca,target=/tmp/ca.pem \
  && /opt/dockyard/bin/pip install --quiet --only-binary :all: --require-hashes -r /tmp/tools.txt \
  && /opt/dockyard/bin/pip uninstall --quiet --yes setuptools pip
 COPY libs/pyproject.toml deploy/register_package.py /tmp/
-COPY --from=runtime /srv /srv
 COPY --from=runtime /opt/dockyard/readiness_probe.py /opt/dockyard/
-COPY libs/dockyard_cli /srv/libs/dockyard_cli
-COPY lab /srv/lab
-COPY dockyard.toml /srv/
+# Everything that .dockerignore lists.
+COPY . /srv
 RUN /opt/dockyard/bin/python -m compileall -q /srv \
- && /opt/dockyard/bin/python /tmp/register_package.py \
+ && /opt/dockyard/bin/python /tmp/register_package.py /srv \
  && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard_cli "$@"\n' > /opt/dockyard/bin/dockyard \
  && chmod 755 /opt/dockyard/bin/dockyard
 

@@ -19,8 +19,8 @@ from lab.load.seed import seed_platform, send_with_retries
 from lab.load.tokens import sign_tokens
 from shop.audit.rules import GuaranteeViolation
 from shop.audit.runner import AuditReport, audit_databases
+from shop.cli.order_dispatch import ship_order
 from shop.order.v1 import order_pb2_grpc
-from shop.order_dispatch import ship_order
 
 CONCURRENCY = 24
 # Each service is killed once this share of the orders has finished: first payment, then the saga coordinator.

@@ -11,8 +11,8 @@ from dockyard import DockyardError, InvalidRequestError, UnavailableError
 from dockyard_cli import ApiResponseError, ConsoleRequest, Playground, idempotency_header, request_json
 from lab.load.order_generator import build_address
 from lab.playground.load import AdjustableLoad
+from shop.cli.sample_data import PRODUCTS
 from shop.coordination_modes import CoordinationMode
-from shop.sample_data import PRODUCTS
 
 PATH, CUSTOMER, LOAD_JOB = "/playground", "ada", "load"
 CARDS = {

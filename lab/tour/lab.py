@@ -15,7 +15,7 @@ from lab.control_group import without_safeguards
 from lab.drill.environment import DrillEnvironment, ProgressCallback
 from lab.drill.registry import DRILLS
 from lab.tour.client import ShopClient
-from shop import sample_data
+from shop.cli import sample_data
 from shop.scopes import STAFF
 
 T = TypeVar("T")

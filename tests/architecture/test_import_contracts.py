@@ -58,7 +58,12 @@ VIOLATIONS = {
         ("dockyard.participant.barrier", "sqlalchemy"),
         ("order.domain", "dockyard.db"),
     ],
-    "services-without-tools": [("payment.injected", "typer"), ("dockyard.service.injected", "dockyard_cli")],
+    "services-without-tools": [
+        ("payment.injected", "typer"),
+        ("payment.injected", "shop.audit.rules"),
+        ("payment.injected", "shop.cli.psp_key"),
+        ("dockyard.service.injected", "dockyard_cli"),
+    ],
 }
 
 

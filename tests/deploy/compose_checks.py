@@ -4,6 +4,7 @@ They build images and need a Docker engine, so `make compose-test` runs them and
 """
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -63,6 +64,16 @@ def test_image_contains_exactly_the_pinned_packages(docker: DockerCli) -> None:
     expected = pinned_versions("runtime.txt")
     assert installed.items() <= expected.items()
     assert expected.keys() - installed.keys() <= for_some_pythons
+
+
+def test_service_image_has_only_the_services_and_the_framework(docker: DockerCli) -> None:
+    image = f"{os.environ.get('DOCKYARD_IMAGE', 'dockyard')}:local"
+    script = "import glob; print(*glob.glob('**/*.py', root_dir='/srv', recursive=True))"
+    names = docker.run("run", "--rm", "--network=none", "--entrypoint=python", image, "-c", script).split()
+
+    assert "services/order/main.py" in names
+    assert [name for name in names if not name.startswith(("services/", "libs/dockyard/"))] == []
+    assert [name for name in names if name.startswith(("services/shop/cli/", "services/shop/audit/"))] == []
 
 
 def test_readme_docker_commands_work(docker: DockerCli) -> None:

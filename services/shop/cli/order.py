@@ -31,8 +31,8 @@ from dockyard_cli import (
     render_timeline,
 )
 from shop.cli.options import SignedInClient, format_money, sign_in
+from shop.cli.order_dispatch import SHIPPING_SCOPES, ship_order
 from shop.coordination_modes import CoordinationMode
-from shop.order_dispatch import SHIPPING_SCOPES, ship_order
 from shop.scopes import ORDERS
 
 WAIT_SECONDS_MAX = 60
