@@ -389,19 +389,19 @@ bench: $(CLI) ## Measure finished orders per second, latency and CPU per order
 
 .PHONY: bench-attacks
 bench-attacks: $(STAMP) ## Measure how hostile requests affect other clients; ARGS=headers selects attacks by name
-	$(BIN)/python -m tests.hostile_client_benchmark $(ARGS)
+	$(BIN)/python -m lab.benchmarks.attacks $(ARGS)
 
 .PHONY: bench-traces
 bench-traces: $(STAMP) ## Measure the cost of tracing all orders, and 10% of them
-	$(BIN)/python -m tests.ab_benchmark traces $(ARGS)
+	$(BIN)/python -m lab.benchmarks.ab traces $(ARGS)
 
 .PHONY: bench-replicas
 bench-replicas: $(STAMP) ## Compare the cost per order with one and with three replicas of the order service
-	$(BIN)/python -m tests.ab_benchmark replicas $(ARGS)
+	$(BIN)/python -m lab.benchmarks.ab replicas $(ARGS)
 
 .PHONY: bench-console
 bench-console: $(STAMP) ## Measure the console's page times with 100,000 orders, and its cost in throughput
-	$(BIN)/python -m tests.console.benchmark $(ARGS)
+	$(BIN)/python -m lab.benchmarks.console $(ARGS)
 
 .PHONY: bench-peers
 bench-peers: $(STAMP) ## Measure the same four-step saga on Dockyard, Restate and DBOS; needs npm

@@ -1,32 +1,17 @@
 """The `dockyard bench` command, which measures order throughput, latency and resource usage."""
 
-import sys
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import Annotated
 
 import typer
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli import EXIT_FAILED, HomeOption, JsonOption, ensure_platform, print_result, print_stderr
-from lab.commands.options import load_plotter
+from dockyard_cli import HomeOption, JsonOption
 from lab.load.order_generator import OrderSize
+from lab.report import Reporter
 from shop.coordination_modes import CoordinationMode
 
-if TYPE_CHECKING:
-    from dockyard.runtime import Clock
-    from dockyard_cli import PlatformEndpoints
-    from lab.load.benchmark import BenchmarkTarget
-    from lab.load.concurrency_sweep import ConcurrencySweepResult
-    from lab.load.single_benchmark import BenchmarkResult
-
-P = TypeVar("P")
-R = TypeVar("R")
-BenchmarkFunction = Callable[[P, "BenchmarkTarget", "Clock", Callable[[str], None]], Coroutine[Any, Any, R]]
-
 CONCURRENCY_MAX = 1000
-SERVERS = ("postgres", "redis")
 # Options that are valid only without --sweep, and options that are valid only with it.
 SINGLE_RUN_OPTIONS, SWEEP_OPTIONS = ("concurrency", "lines", "baseline"), ("rounds", "plot")
 
@@ -72,30 +57,29 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
     with code 2 if the platform was started without `--set order.allow_naive=true`.
     """
-    from lab.load.concurrency_sweep import ConcurrencySweepPlan, run_sweep
+    import uvloop
+
+    from dockyard_cli import audit_database_urls
+    from lab.load.concurrency_sweep import ConcurrencySweepPlan, ConcurrencySweepResult, run_sweep
     from lab.load.result_tables import render_result
-    from lab.load.single_benchmark import BenchmarkPlan, run_benchmark
+    from lab.load.single_benchmark import BenchmarkPlan, BenchmarkResult, run_benchmark
+    from lab.runner import POSTGRES, attach_runner
 
     _reject_unused_options(context, sweep=sweep)
-    draw = None if plot is None else load_plotter("lab.load.plot")
-    with _open_target(home, coordination) as target:
-        if baseline and "postgres" not in target.pids:
+    reporter = Reporter(as_json, plot, "lab.load.plot")
+    with attach_runner(home, coordination) as runner:
+        audit_database_urls(runner.platform)  # Reports a missing URL before the measurement.
+        if baseline and POSTGRES not in runner.pids:
             raise InvalidRequestError(
                 "--baseline can only measure a PostgreSQL server that `dockyard up` started: omit the option"
             )
         result: BenchmarkResult | ConcurrencySweepResult
         if sweep:
-            result = _run_measurement(run_sweep, ConcurrencySweepPlan(coordination, rounds, seconds, seed), target)
+            result = uvloop.run(run_sweep(ConcurrencySweepPlan(coordination, rounds, seconds, seed), runner))
         else:
-            result = _run_measurement(
-                run_benchmark, BenchmarkPlan(coordination, concurrency, seconds, lines, seed, baseline), target
-            )
-    if draw is not None and plot is not None:
-        draw(result, plot)
-        print_stderr(f"chart saved to {plot}")
-    print_result(result, as_json, lambda: render_result(result))
-    if result.violations or result.failed:
-        sys.exit(EXIT_FAILED)
+            plan = BenchmarkPlan(coordination, concurrency, seconds, lines, seed, baseline)
+            result = uvloop.run(run_benchmark(plan, runner))
+    reporter.finish(result, lambda: render_result(result), passed=not (result.violations or result.failed))
 
 
 def _reject_unused_options(context: typer.Context, *, sweep: bool) -> None:
@@ -107,47 +91,3 @@ def _reject_unused_options(context: typer.Context, *, sweep: bool) -> None:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
             raise InvalidRequestError(f"--{name} has no effect {'with' if sweep else 'without'} --sweep: omit it")
-
-
-@contextmanager
-def _open_target(home: Path, coordination: CoordinationMode) -> "Iterator[BenchmarkTarget]":
-    from dockyard_cli import PlatformOptions
-    from lab.commands.options import with_naive_allowed
-
-    options = PlatformOptions.from_environ()
-    if coordination is CoordinationMode.NAIVE:
-        options = with_naive_allowed(options)
-    with ensure_platform(home, options) as platform:
-        yield build_target(platform)
-
-
-def _run_measurement(measure: "BenchmarkFunction[P, R]", plan: P, target: "BenchmarkTarget") -> R:
-    import uvloop
-
-    from dockyard.runtime import SystemClock
-
-    return uvloop.run(measure(plan, target, SystemClock(), print_stderr))
-
-
-def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
-    """Collect the service addresses, tokens, database URLs and process ids needed to benchmark a running platform.
-
-    Only processes that `dockyard up` started are included in CPU measurements.
-    """
-    from dockyard.errors import NotFoundError
-    from dockyard_cli import HOST, LocalPlatform, audit_database_urls, http_addresses, with_admin_scheme
-    from lab.load.benchmark import BenchmarkTarget
-    from lab.load.tokens import sign_tokens
-
-    addresses, tokens = http_addresses(platform), sign_tokens(platform)
-    if not isinstance(platform, LocalPlatform):
-        return BenchmarkTarget(addresses, tokens, audit_database_urls(platform), {})
-    pids = {name: platform.pid(name) for name in platform.processes}
-    for name in SERVERS:
-        try:
-            pids[name] = platform.pid(name)
-        except NotFoundError:
-            print_stderr(f"{name} is an external server, so its CPU usage is not measured")
-    admin_urls = {name: with_admin_scheme(process.admin_url) for name, process in platform.processes.items()}
-    order_addresses = [(HOST, process.http_port) for process in platform.replicas("order").values()]
-    return BenchmarkTarget(addresses, tokens, platform.database_urls, pids, admin_urls, order_addresses)

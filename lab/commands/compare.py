@@ -1,16 +1,11 @@
 """The `dockyard compare` command, which benchmarks the ways to coordinate a checkout, such as saga and TCC."""
 
-import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from dockyard_cli import EXIT_FAILED, JsonOption, print_result, print_stderr
-from lab.commands.options import PlotOption, load_plotter
-
-if TYPE_CHECKING:
-    from lab.compare.plan import ComparisonPlan
-    from lab.compare.result import ComparisonResult
+from dockyard_cli import JsonOption
+from lab.report import PlotOption, Reporter
 
 ORDERS_MAX = 100_000
 
@@ -37,28 +32,17 @@ def compare(
 
     Exits with code 1 if any mode except naive leaves an order unfinished or fails the audit.
     """
-    from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
-    from lab.compare.result_table import render_comparison
-
-    plan = ComparisonPlan(parse_modes(coordination), orders, seed)
-    draw = None if plot is None else load_plotter("lab.compare.plot")
-    comparison = _run_comparison(plan, keep)
-    if draw is not None and plot is not None:
-        draw(comparison, plot)
-        print_stderr(f"chart saved to {plot}")
-    print_result(comparison, as_json, lambda: render_comparison(comparison))
-    broken = any(result.coordination in GUARANTEED_MODES and not result.meets_guarantees for result in comparison.modes)
-    if broken or comparison.unattributed_violations:
-        sys.exit(EXIT_FAILED)
-
-
-def _run_comparison(plan: "ComparisonPlan", keep: bool) -> "ComparisonResult":
     import uvloop
 
-    from dockyard.runtime import SystemClock
-    from dockyard_cli import PlatformOptions, temporary_platform
-    from lab.commands.options import with_naive_allowed
-    from lab.compare.runner import ComparisonRunner
+    from dockyard_cli import PlatformOptions
+    from lab.compare.comparison import Comparison
+    from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
+    from lab.compare.result_table import render_comparison
+    from lab.runner import Runner, start_runner
 
-    with temporary_platform(with_naive_allowed(PlatformOptions()), print_stderr, keep=keep) as platform:
-        return uvloop.run(ComparisonRunner(plan, platform, SystemClock(), print_stderr).run())
+    plan = ComparisonPlan(parse_modes(coordination), orders, seed)
+    reporter = Reporter(as_json, plot, "lab.compare.plot")
+    with start_runner(PlatformOptions().with_settings("order", allow_naive=True), Runner, keep=keep) as runner:
+        result = uvloop.run(Comparison(plan, runner).run())
+    passed = all(mode.meets_guarantees for mode in result.modes if mode.coordination in GUARANTEED_MODES)
+    reporter.finish(result, lambda: render_comparison(result), passed=passed and not result.unattributed_violations)

@@ -1,12 +1,12 @@
 """The `dockyard demo` command, which runs the crash recovery demo and prints its summary."""
 
-import sys
 from collections import Counter
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard_cli import EXIT_FAILED, HomeOption, JsonOption, ensure_platform, print_result
+from dockyard_cli import HomeOption, JsonOption
+from lab.report import Reporter
 from shop.coordination_modes import CoordinationMode
 
 if TYPE_CHECKING:
@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from dockyard_cli import PlatformEndpoints
     from lab.load.crash_recovery_demo import DemoResult
+    from lab.runner import Runner
 
 ORDERS_MAX = 100_000
 # Without a terminal there is no progress bar, so a progress line is printed after this many orders.
@@ -43,59 +44,50 @@ def demo(
     is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
     was started without `--set order.allow_naive=true`.
     """
-    from dockyard.runtime import SystemClock
-    from dockyard_cli import PlatformOptions
-    from lab.commands.options import with_naive_allowed
+    from lab.runner import attach_runner
 
-    options = PlatformOptions.from_environ()
-    if coordination is CoordinationMode.NAIVE:
-        options = with_naive_allowed(options)
-    with ensure_platform(home, options, keep=keep) as platform:
-        result = _run_demo(platform, orders, coordination, SystemClock())
+    with attach_runner(home, coordination, keep=keep) as runner:
+        result = _run_with_progress_bar(runner, orders, coordination)
     summary = _summarise(result, orders)
-    print_result(summary, as_json, lambda: _render(result, summary))
-    if summary["finished"] != orders or summary["violations"] or summary["parked"] or result.unexpected_outcomes:
-        sys.exit(EXIT_FAILED)
+    failed = summary["finished"] != orders or summary["violations"] or summary["parked"] or result.unexpected_outcomes
+    Reporter(as_json).finish(summary, lambda: _render(result, summary), passed=not failed)
 
 
-def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clock: Any) -> "DemoResult":
+def _run_with_progress_bar(runner: "Runner[PlatformEndpoints]", orders: int, coordination: str) -> "DemoResult":
     import uvloop
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-    from dockyard_cli import PlainTextLine
-    from lab.load.crash_recovery_demo import DemoRunner
+    from lab.load.crash_recovery_demo import run_demo
 
     console = Console(stderr=True)
     columns = (TextColumn("orders finished"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("orders", total=orders)
 
-        def progress(done: int, total: int, message: str) -> None:
-            bar.update(task, completed=done, total=total)
-            if message:
-                bar.console.print(PlainTextLine(f"[{done}/{total}] {message}"))
-            elif not console.is_terminal and done % PROGRESS_INTERVAL_ORDERS == 0:
-                console.print(PlainTextLine(f"[{done}/{total}] orders finished"))
+        def show_progress(done: int) -> None:
+            bar.update(task, completed=done)
+            if not console.is_terminal and done % PROGRESS_INTERVAL_ORDERS == 0:
+                runner.on_progress(f"[{done}/{orders}] orders finished")
 
-        return uvloop.run(DemoRunner(platform, orders, coordination, clock, progress).run())
+        return uvloop.run(run_demo(runner, orders, coordination, show_progress))
 
 
 def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
     tally = result.results
     return {
         "coordination": result.coordination,
-        "placed": len(tally.finished) + len(tally.failed),
+        "placed": tally.count,
         "finished": len(tally.finished),
         "shipped": result.shipped,
         "parked": result.report.counts.get("parked_orders", 0),
         "violations": len(result.violations),
         "violations_by_coordination": result.report.count_by_coordination(),
-        "kills": len(result.kills),
-        "killed": [service for service, _ in result.kills],
+        "kills": len(result.killed),
+        "killed": result.killed,
         "outcomes": dict(tally.count_outcomes().most_common()),
         "unexpected_outcomes": list(result.unexpected_outcomes),
-        "failed": [message for _, message in tally.failed],
+        "failed": [error.message for error in tally.failed],
         "retried": sum(order.attempts > 1 for order in tally.finished),
         "seconds": round(result.seconds, 1),
         "p50_ms": tally.latency_ms(0.5),

@@ -1,18 +1,16 @@
 """The `dockyard drill` commands, which test the platform under failures and overload."""
 
-import sys
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli import EXIT_FAILED, JsonOption, exit_codes_help, print_result, print_stderr
-from lab.commands.options import PlotOption, load_plotter
+from dockyard_cli import JsonOption, exit_codes_help
+from lab.report import PlotOption, Reporter
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from lab.drill.definition import DrillDefinition
-    from lab.drill.report import DrillReport, DrillRunResult
+    from lab.drill.report import DrillReport
 
 # The help texts are here so that listing the commands does not import the drills.
 SUMMARIES = {
@@ -59,25 +57,11 @@ def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
     ) -> None:
         from lab.drill.registry import DRILLS
 
-        draw = None if plot is None else load_plotter("lab.drill.plot")
-        selected = DRILLS[name]
-        protected_run = _run(selected, seconds, protected=True)
-        control_run = _run(selected, seconds, protected=False) if control and selected.comparison else None
+        reporter, selected = Reporter(as_json, plot, "lab.drill.plot"), DRILLS[name]
+        protected_run = selected.run(seconds, protected=True)
+        control_run = selected.run(seconds, protected=False) if control and selected.comparison else None
         report = selected.build_report(protected_run, control_run)
-        if draw is not None and plot is not None:
-            draw(report, plot)
-            print_stderr(f"chart saved to {plot}")
-        print_result(report, as_json, lambda: _render(report))
-        if not report.passed:
-            sys.exit(EXIT_FAILED)
-
-
-def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "DrillRunResult":
-    import uvloop
-
-    print_stderr("starting the protected platform" if protected else "starting the control group")
-    with drill.start(print_stderr, protected=protected) as env:
-        return uvloop.run(drill.run(env, seconds, protected=protected))
+        reporter.finish(report, lambda: _render(report), passed=report.passed)
 
 
 def _render(report: "DrillReport") -> "RenderableType":

@@ -1,13 +1,13 @@
 """The `dockyard tour` command, which explains and demonstrates distributed-systems patterns."""
 
-import sys
 from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard_cli import EXIT_FAILED, JsonOption, exit_codes_help, print_result, print_stderr
+from dockyard_cli import JsonOption, exit_codes_help, print_result, print_stderr
+from lab.report import Reporter
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -41,9 +41,10 @@ def tour(
         return
     verdicts = _visit([stop for stop in STOPS.values() if run_all or stop.name in (names or ())], as_json)
     counts = Counter(verdict.verdict for verdict in verdicts)
-    print_result({"stops": verdicts}, as_json, lambda: ", ".join(f"{n} {outcome}" for outcome, n in counts.items()))
-    if any(verdict.verdict == "failed" for verdict in verdicts):
-        sys.exit(EXIT_FAILED)
+    summary = ", ".join(f"{count} {outcome}" for outcome, count in counts.items())
+    Reporter(as_json).finish(
+        {"stops": verdicts}, lambda: summary, passed=all(item.verdict != "failed" for item in verdicts)
+    )
 
 
 def _visit(stops: "list[Stop]", as_json: bool) -> "list[Verdict]":

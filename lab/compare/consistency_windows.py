@@ -5,8 +5,7 @@ database transaction. All databases are on one server, so they share one clock. 
 each timestamp is early by one transaction (a few milliseconds).
 """
 
-import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -116,11 +115,3 @@ def _get_visible_times(lifecycle: OrderHistory, step: str) -> Iterable[datetime]
 
 def _elapsed_ms(start: datetime, end: datetime) -> float:
     return max((end - start).total_seconds(), 0.0) * 1000
-
-
-def quantile(values: Sequence[float], fraction: float) -> float:
-    """Return a quantile of the values by the nearest-rank method, or 0 if there are no values."""
-    if not values:
-        return 0.0
-    ordered = sorted(values)
-    return ordered[max(math.ceil(fraction * len(ordered)), 1) - 1]

@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import asyncpg
@@ -11,6 +10,7 @@ import asyncpg
 from dockyard.db import connect
 from dockyard.errors import UnavailableError
 from lab.compare.consistency_windows import OrderHistory, RecordedStepOperation
+from lab.compare.result import RejectedOrderBillingSummary
 from shop.service_names import PARTICIPANTS
 
 # Ample for several hundred thousand rows.
@@ -50,19 +50,6 @@ POSTINGS_SQL = """
 """
 
 
-@dataclass(frozen=True, slots=True)
-class CustomerStatementsSummary:
-    """A summary of the charges and refunds that a set of orders left on their customers' account statements.
-
-    `statements` counts the orders by their sequence of memos, such as "charge, refund".
-    """
-
-    orders: int
-    statements: Mapping[str, int]
-    lines_per_order: float
-    unrefunded_minor_units: int
-
-
 async def fetch_lifecycles(database_urls: Mapping[str, str]) -> dict[str, OrderHistory]:
     """Fetch the history of every order from the services' databases, keyed by order id.
 
@@ -99,7 +86,7 @@ async def fetch_owning_order_ids(database_urls: Mapping[str, str]) -> dict[str, 
 
 async def fetch_statement_summary(
     database_urls: Mapping[str, str], order_ids: Collection[str]
-) -> CustomerStatementsSummary:
+) -> RejectedOrderBillingSummary:
     """Summarise the charges and refunds that the payment ledger shows for the orders in `order_ids`.
 
     Raises:
@@ -109,13 +96,13 @@ async def fetch_statement_summary(
     return summarise_statements(order_ids, rows)
 
 
-def summarise_statements(order_ids: Collection[str], rows: list[tuple[str, str, int]]) -> CustomerStatementsSummary:
+def summarise_statements(order_ids: Collection[str], rows: list[tuple[str, str, int]]) -> RejectedOrderBillingSummary:
     """Summarise the charges and refunds of a set of orders from ledger rows (order id, memo, minor units)."""
     lines: dict[str, list[str]] = {order_id: [] for order_id in order_ids}
     for order_id, memo, _ in rows:
         lines[order_id].append(memo)
     counts = Counter(", ".join(memos) or "nothing" for memos in lines.values())
-    return CustomerStatementsSummary(
+    return RejectedOrderBillingSummary(
         orders=len(lines),
         statements=dict(counts.most_common()),
         lines_per_order=round(len(rows) / max(len(lines), 1), 2),

@@ -4,7 +4,6 @@ Every counter is exact when it is read. PostgreSQL's commit statistics can lag b
 counted by the transaction ids that the server has assigned.
 """
 
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,13 +13,11 @@ from typing import Any, Self
 from dockyard.db import connect
 from dockyard.runtime import open_redis
 from dockyard.telemetry import names
-from lab.load.benchmark import BenchmarkTarget
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
-from lab.load.process_stats import read_tree_cpu_seconds
+from lab.runner import LocalRunner
 
 STATEMENT_TIMEOUT_SECONDS = 10.0
 NET_DEV_PATH = Path("/proc/net/dev")
-LOAD_GENERATOR = "load"
 # Health checks and reflection calls are not part of an order's cost.
 IGNORED_GRPC_SERVICES = ("Health", "Reflection")
 
@@ -66,13 +63,13 @@ class PlatformResourceUsage:
 class ResourceMeter:
     """A reader of a platform's resource counters that keeps its PostgreSQL and Redis connections open."""
 
-    def __init__(self, target: BenchmarkTarget, redis_url: str) -> None:
-        self._target = target
-        self._redis = open_redis(redis_url)
+    def __init__(self, runner: LocalRunner) -> None:
+        self._runner = runner
+        self._redis = open_redis(runner.platform.redis_url)
         self._database: Any = None
 
     async def __aenter__(self) -> Self:
-        url = self._target.database_urls["order"]
+        url = self._runner.platform.database_urls["order"]
         self._database = await connect(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
         return self
 
@@ -93,11 +90,9 @@ class ResourceMeter:
         transactions, wal_bytes = await self._database.fetchrow(SERVER_COUNTERS_SQL)
         commands = await self._redis.info("commandstats")
         stats = await self._redis.info("stats")
-        calls = [count_grpc_calls(metrics) for metrics in (await scrape_metrics(self._target.admin_urls)).values()]
-        cpu = read_tree_cpu_seconds(self._target.pids.values())
+        calls = [count_grpc_calls(metrics) for metrics in (await scrape_metrics(self._runner.admin_urls)).values()]
         return PlatformResourceUsage(
-            cpu_seconds={name: cpu[pid] for name, pid in self._target.pids.items()}
-            | {LOAD_GENERATOR: time.process_time()},
+            cpu_seconds=self._runner.read_cpu_seconds(),
             transactions=transactions,
             wal_bytes=wal_bytes,
             messages=int(commands.get("cmdstat_xadd", {}).get("calls", 0)),

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-SCHEMA = "shop.compare/1"
+SCHEMA = "shop.compare/2"
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,19 +78,6 @@ class FaultPhaseResult:
 
 
 @dataclass(frozen=True, slots=True)
-class LinesOfCode:
-    """The lines of code that a coordination mode needs, excluding blank lines, comments and docstrings.
-
-    Attributes:
-        own: Lines that only this mode needs.
-        shared: Lines that some other modes, but not all, need as well.
-    """
-
-    own: int
-    shared: int
-
-
-@dataclass(frozen=True, slots=True)
 class CoordinationModeResult:
     """The performance, consistency and audit results of one checkout coordination mode, such as saga or TCC.
 
@@ -126,7 +113,6 @@ class CoordinationModeResult:
     rules: Mapping[str, int]
     warm_up_violations: int
     faults: FaultPhaseResult
-    lines_of_code: LinesOfCode
 
     @property
     def meets_guarantees(self) -> bool:

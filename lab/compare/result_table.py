@@ -51,10 +51,6 @@ FAULT_ROWS: Sequence[RowSpec] = (
     ("processes killed", lambda mode: str(len(mode.faults.killed))),
     ("violations (orders)", lambda mode: f"{mode.faults.violations} ({mode.faults.orders_violated})"),
 )
-LINE_COUNT_ROWS: Sequence[RowSpec] = (
-    ("this mode only", lambda mode: str(mode.lines_of_code.own)),
-    ("shared with other modes", lambda mode: str(mode.lines_of_code.shared)),
-)
 
 
 def render_comparison(comparison: ComparisonResult) -> RenderableType:
@@ -72,7 +68,6 @@ def render_comparison(comparison: ComparisonResult) -> RenderableType:
         ("CPU by process, ms per order", _build_cpu_rows(modes)),
         ("consistency", CONSISTENCY_ROWS),
         ("while services are killed", FAULT_ROWS),
-        ("lines of code", LINE_COUNT_ROWS),
     )
     for name, rows in sections:
         table.add_section()

@@ -156,7 +156,6 @@ async def run_cap(env: DrillEnvironment, seconds: float, *, protected: bool) -> 
     cluster: CassandraCluster = env.servers[0]
     network: FaultProxyNetwork = env.servers[1]
     node = cluster.nodes[-1]
-    await env.seed()
     await _proxy_inventory(env, network)
     await pin_second_replica(env, node)
     await _wait_for_cached_stock(env)

@@ -2,7 +2,9 @@
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.open_loop_load import (
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.drill.stub_payment_provider import never_respond, replace_provider
+from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     ClientRetryProfile,
     RequestOutcome,
@@ -11,8 +13,6 @@ from lab.drill.open_loop_load import (
     find_recovery_second,
     p99_ms,
 )
-from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
-from lab.drill.stub_payment_provider import never_respond, replace_provider
 
 LOAD_FACTOR = 0.3
 CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=1)
@@ -25,7 +25,7 @@ CONCURRENT_REQUESTS_METRIC = "most concurrent requests to the provider"
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
     seconds = max(seconds, OUTAGE_SECONDS_MIN)
-    capacity = await env.prepare()
+    capacity = await env.measure_capacity()
     outage_load, recovery_load = env.create_load_generator(profile=CLIENT_PROFILE), env.create_load_generator()
     env.on_progress(f"the provider hangs for {seconds:.0f} s; sending {LOAD_FACTOR * capacity:.0f} orders/s")
     async with replace_provider(env, never_respond) as provider:

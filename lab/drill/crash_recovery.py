@@ -2,15 +2,13 @@
 
 import asyncio
 
-import msgspec
-
 from dockyard.db import connect
 from dockyard.errors import InDoubtError, UnavailableError
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.report import DrillRunResult, MetricLowerLimit, MetricUpperLimit
-from lab.load.closed_loop import SUCCESS_STATUSES
-from lab.load.http_client import HttpConnection, encode_post
+from lab.load.closed_loop import SUCCESS_STATUSES, encode_order
+from lab.load.http_client import HttpConnection
 
 ORDERS_MAX = 10_000
 CONCURRENCY = 64
@@ -33,7 +31,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
     The payment service is stopped for up to `seconds` of order placement, so that the orders stay pending.
     """
-    await env.prepare()
+    await env.measure_capacity()
     env.on_progress(f"stopping {STOPPED_SERVICE} and placing up to {ORDERS_MAX:,} orders")
     await asyncio.to_thread(env.platform.stop, STOPPED_SERVICE)
     await _place_orders(env, seconds)
@@ -78,14 +76,7 @@ async def _place_orders(env: DrillEnvironment, seconds: float) -> None:
         nonlocal accepted
         connection = HttpConnection(*env.addresses["order"])
         while accepted < ORDERS_MAX and env.clock.monotonic() < deadline:
-            order = next(orders)
-            request = encode_post(
-                env.addresses["order"][0],
-                "/v1/orders",
-                msgspec.json.encode(order.body),
-                key=order.key,
-                token=order.token,
-            )
+            request = encode_order(connection.host, next(orders))
             try:
                 response = await connection.send(request, REQUEST_TIMEOUT_SECONDS)
             except (UnavailableError, InDoubtError):

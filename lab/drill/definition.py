@@ -4,20 +4,24 @@ A drill has a hypothesis, a scenario that tests it, and usually a control group 
 """
 
 import gc
-from collections.abc import Coroutine, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from collections.abc import Coroutine, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Protocol
 
-from dockyard.runtime import SystemClock
-from dockyard_cli import PlatformOptions, temporary_platform
+import uvloop
+
+from dockyard_cli import PlatformOptions, print_stderr
 from lab.control_group import without_safeguards
-from lab.drill.environment import DrillEnvironment, ProgressCallback
-from lab.drill.open_loop_load import raise_open_file_limit
+from lab.drill.environment import DrillEnvironment
 from lab.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
+from lab.load.open_loop import raise_open_file_limit
+from lab.runner import start_runner
 
 # The value is None if some orders never reach a final state.
 VIOLATIONS_METRIC = "audit violations"
+SETTLE_TIMEOUT_SECONDS = 300.0
 
 
 class DrillScenarioFunction(Protocol):
@@ -82,9 +86,12 @@ class DrillDefinition:
             )
         return PlatformOptions(entry_points=without_safeguards(self.disabled_in_control))
 
-    @contextmanager
-    def start(self, on_progress: ProgressCallback, *, protected: bool) -> Iterator[DrillEnvironment]:
-        """Run the drill's temporary platform and its additional servers for the duration of a `with` block."""
+    def run(self, seconds: float, *, protected: bool, audit: bool = True) -> DrillRunResult:
+        """Run the scenario on a seeded temporary platform with the drill's additional servers.
+
+        With `audit`, wait for the orders to finish, and add the number of violations to the measurements.
+        """
+        print_stderr(f"{self.name}: starting the {'protected platform' if protected else 'control group'}")
         raise_open_file_limit()
         # A full garbage collection of all imported objects takes up to 100 ms, which would count as platform latency.
         gc.freeze()
@@ -92,16 +99,18 @@ class DrillDefinition:
         with ExitStack() as stack:
             if self.start_servers is not None:
                 options, servers = stack.enter_context(self.start_servers(options, protected=protected))
-            platform = stack.enter_context(temporary_platform(options, on_progress))
-            yield DrillEnvironment(platform, SystemClock(), on_progress, servers)
+            env = stack.enter_context(start_runner(options, partial(DrillEnvironment, servers=servers)))
+            return uvloop.run(self._run_scenario(env, seconds, protected=protected, audit=audit))
 
-    async def run(self, env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-        """Run a failure drill's scenario, wait for its orders to finish, and audit the databases.
-
-        Returns the scenario's measurements with the number of audit violations added.
-        """
+    async def _run_scenario(
+        self, env: DrillEnvironment, seconds: float, *, protected: bool, audit: bool
+    ) -> DrillRunResult:
         result = await self.scenario(env, seconds, protected=protected)
-        return replace(result, metrics={**result.metrics, VIOLATIONS_METRIC: await env.count_violations()})
+        if not audit:
+            return result
+        report = await env.audit(SETTLE_TIMEOUT_SECONDS)
+        violations = len(report.violations) if report.settled else None
+        return replace(result, metrics={**result.metrics, VIOLATIONS_METRIC: violations})
 
     def build_report(self, protected: DrillRunResult, control: DrillRunResult | None) -> DrillReport:
         """Build a failure drill's pass or fail report by checking its measurements against its limits.

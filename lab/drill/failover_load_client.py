@@ -8,8 +8,8 @@ import msgspec
 
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.runtime import Clock
-from lab.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody, RetryWindow
-from lab.load.http_client import HttpConnection, encode_post
+from lab.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody, RetryWindow, encode_order
+from lab.load.http_client import HttpConnection
 from lab.load.order_generator import GeneratedOrder
 
 # An order normally takes less than a second. After this wait, the client tries the next replica.
@@ -79,17 +79,10 @@ class FailoverLoadClient:
 
     async def _place_order(self, order: GeneratedOrder, connections: Mapping[str, HttpConnection]) -> None:
         names = [*connections]
-        body, started_at, last_error = msgspec.json.encode(order.body), self._clock.monotonic(), ""
+        started_at, last_error = self._clock.monotonic(), ""
         for attempt in RetryWindow(self._clock).attempts():
             name = names[(attempt - 1) % len(names)]
-            request = encode_post(
-                self._addresses[name][0],
-                "/v1/orders",
-                body,
-                key=order.key,
-                token=order.token,
-                wait_seconds=PREFER_WAIT_SECONDS,
-            )
+            request = encode_order(connections[name].host, order, PREFER_WAIT_SECONDS)
             try:
                 response = await connections[name].send(request, PREFER_WAIT_SECONDS + 1)
             except (UnavailableError, InDoubtError) as error:

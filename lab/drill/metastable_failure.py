@@ -7,7 +7,8 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.open_loop_load import (
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     ClientRetryProfile,
     count_outcomes,
@@ -15,7 +16,6 @@ from lab.drill.open_loop_load import (
     find_recovery_second,
     unserved_percent,
 )
-from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
 
 # The steady load and the spike on top of it, as multiples of the capacity. Rejections cost CPU too, so a steady load
 # above the goodput under overload can keep even the protected platform overloaded.
@@ -36,7 +36,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
     A steady load continues until `seconds` after the spike's last retry.
     """
-    capacity = await env.prepare()
+    capacity = await env.measure_capacity()
     generator = env.create_load_generator(profile=CLIENT_PROFILE)
     env.on_progress(
         f"sending {STEADY_FACTOR * capacity:.0f} customers/s, "

@@ -2,9 +2,10 @@
 
 from dockyard.runtime import SystemClock
 from lab.drill.definition import DrillDefinition
-from lab.drill.environment import DrillEnvironment, generate_orders
-from lab.drill.load_subprocess import run_in_subprocess
-from lab.drill.open_loop_load import (
+from lab.drill.environment import DrillEnvironment
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.load.load_subprocess import run_in_subprocess
+from lab.load.open_loop import (
     OpenLoopLoadGenerator,
     RequestOutcome,
     count_outcomes,
@@ -12,7 +13,7 @@ from lab.drill.open_loop_load import (
     p99_ms,
     unserved_percent,
 )
-from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.load.order_generator import OrderGenerator, OrderSize
 
 # The load of the noisy customer and of all the others, as multiples of the capacity.
 NOISE_FACTOR, BYSTANDER_FACTOR = 1.2, 0.2
@@ -28,7 +29,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
     Each of the two phases is measured for `seconds`.
     """
-    capacity = await env.prepare()
+    capacity = await env.measure_capacity()
     bystanders = env.create_load_generator()
     quiet_samples = await bystanders.run(BYSTANDER_FACTOR * capacity, seconds)
     noise_seconds = ONSET_SECONDS + seconds
@@ -64,7 +65,8 @@ async def send_noise(
     address: tuple[str, int], token: str, key_prefix: str, orders_per_s: float, seconds: float
 ) -> float:
     """Flood the order API with orders from a single customer, and return the percentage not served in time."""
-    generator = OpenLoopLoadGenerator(address, generate_orders(key_prefix, [token]), SystemClock())
+    orders = iter(OrderGenerator(1, {}, OrderSize.ONE, key_prefix, tokens=[token]))
+    generator = OpenLoopLoadGenerator(address, orders, SystemClock())
     samples = await generator.run(orders_per_s, seconds)
     generator.close()
     return unserved_percent(samples)

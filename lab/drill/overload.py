@@ -4,7 +4,8 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.open_loop_load import (
+from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricLowerLimit, MetricUpperLimit
+from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     RequestOutcome,
     count_outcomes,
@@ -12,7 +13,6 @@ from lab.drill.open_loop_load import (
     find_recovery_second,
     p99_ms,
 )
-from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricLowerLimit, MetricUpperLimit
 
 # The load before, during and after the overload, as a multiple of the capacity.
 LIGHT_LOAD_FACTOR, OVERLOAD_FACTOR, RECOVERY_LOAD_FACTOR = 0.05, 3.0, 0.6
@@ -28,7 +28,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
     It applies a light load, three times the platform's capacity for `seconds`, and then a normal load.
     """
-    capacity = await env.prepare()
+    capacity = await env.measure_capacity()
     generator = env.create_load_generator()
     light_samples = await generator.run(LIGHT_LOAD_FACTOR * capacity, LIGHT_LOAD_SECONDS)
     env.on_progress(f"sending {OVERLOAD_FACTOR * capacity:.0f} orders/s for {seconds:.0f} s")

@@ -42,7 +42,7 @@ async def background_load(env: DrillEnvironment, *coordinations: str) -> AsyncIt
 
     The orders take turns among the coordination modes. The default mode is `orchestrated`.
     """
-    await env.prepare()
+    await env.measure_capacity()
     orders = map(next, cycle([env.generate_orders(mode) for mode in coordinations or ("orchestrated",)]))
     addresses = {name: (HOST, replica.http_port) for name, replica in env.platform.replicas("order").items()}
     client, stop = FailoverLoadClient(addresses, orders, env.clock), asyncio.Event()

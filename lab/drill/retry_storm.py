@@ -2,9 +2,9 @@
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.open_loop_load import ClientRetryProfile, RequestOutcome, count_outcomes, count_served_by_second
 from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
 from lab.drill.stub_payment_provider import replace_provider, respond_unavailable
+from lab.load.open_loop import ClientRetryProfile, RequestOutcome, count_outcomes, count_served_by_second
 
 LOAD_FACTOR = 0.3
 # Customers leave after a second, and their orders continue.
@@ -14,7 +14,7 @@ AMPLIFICATION_METRIC = "provider requests per order sent"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    capacity = await env.prepare()
+    capacity = await env.measure_capacity()
     generator = env.create_load_generator(profile=CLIENT_PROFILE)
     env.on_progress(f"every payment fails for {seconds:.0f} s; sending {LOAD_FACTOR * capacity:.0f} orders/s")
     async with replace_provider(env, respond_unavailable) as provider:

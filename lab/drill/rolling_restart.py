@@ -4,8 +4,8 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.open_loop_load import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
 from lab.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from lab.load.open_loop import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
 from shop.service_names import SERVICE_NAMES
 
 LOAD_FACTOR = 0.3
@@ -17,7 +17,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
     The protected run starts each new process before it stops the old one. The control group stops the old one first.
     """
-    capacity = await env.prepare()
+    capacity = await env.measure_capacity()
     generator = env.create_load_generator()
     restart = env.platform.rolling_restart if protected else env.platform.restart
     env.on_progress(f"restarting every service; sending {LOAD_FACTOR * capacity:.0f} orders/s")

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from aiohttp import web
 
-from lab.drill.environment import DrillEnvironment
+from lab.runner import LocalRunner
 
 PROVIDER_SERVICE = "psp"
 
@@ -42,7 +42,7 @@ async def never_respond() -> web.Response:
 
 @asynccontextmanager
 async def replace_provider(
-    env: DrillEnvironment, behaviour: Callable[[], Awaitable[web.Response]]
+    env: LocalRunner, behaviour: Callable[[], Awaitable[web.Response]]
 ) -> AsyncIterator[StubPaymentProvider]:
     """Replace the payment provider with a stub inside the `async with` block, then restart the real one."""
     await asyncio.to_thread(env.platform.stop, PROVIDER_SERVICE)

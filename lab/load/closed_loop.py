@@ -2,9 +2,12 @@
 
 import asyncio
 import itertools
+import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 import msgspec
 
@@ -26,7 +29,7 @@ RETRYABLE_STATUSES = frozenset({409, 429, 502, 503, 504})
 
 
 class OrderTimeoutError(DockyardError):
-    """Exception raised when an order is still pending at the end of the load client's timeout."""
+    """Exception raised when an order is unfinished at the end of the load client's timeout."""
 
     def __init__(self, order_id: str, seconds: float) -> None:
         super().__init__(f"{order_id} is still pending after {seconds:.0f} s", code="order-timeout")
@@ -53,12 +56,30 @@ class FinishedOrderResult:
     attempts: int
 
 
+OrderClient = Callable[[GeneratedOrder], Awaitable[FinishedOrderResult]]
+"""A simulated client: a function that places one order and waits for its final status."""
+
+
 @dataclass(slots=True)
 class LoadResults:
-    """The results of a load run so far: the finished orders, and the failed ones with their error messages."""
+    """The results of a load run so far.
+
+    Attributes:
+        failed: The error of each order that did not finish, including those that timed out.
+        last_finished_at: The monotonic time at which the most recent order finished.
+    """
 
     finished: list[FinishedOrderResult] = field(default_factory=list)
-    failed: list[tuple[GeneratedOrder, str]] = field(default_factory=list)
+    failed: list[DockyardError] = field(default_factory=list)
+    last_finished_at: float = 0.0
+
+    @property
+    def count(self) -> int:
+        return len(self.finished) + len(self.failed)
+
+    @property
+    def timed_out(self) -> int:
+        return sum(isinstance(error, OrderTimeoutError) for error in self.failed)
 
     def count_outcomes(self) -> Counter[str]:
         """Count the finished orders by status and reason, such as "confirmed" or "rejected: card-declined"."""
@@ -66,10 +87,17 @@ class LoadResults:
             f"{result.status}: {result.reason}" if result.reason else result.status for result in self.finished
         )
 
-    def latency_ms(self, quantile: float) -> float:
+    def latency_ms(self, fraction: float) -> float:
         """Return a quantile (0 to 1) of the finished orders' latency in milliseconds, or 0 if there are none."""
-        latencies = sorted(result.latency_seconds for result in self.finished)
-        return round(latencies[min(int(len(latencies) * quantile), len(latencies) - 1)] * 1000, 1) if latencies else 0.0
+        return round(1000 * quantile([result.latency_seconds for result in self.finished], fraction), 1)
+
+
+def quantile(values: Sequence[float], fraction: float) -> float:
+    """Return a quantile of the values by the nearest-rank method, or 0 if there are no values."""
+    if not values:
+        return 0.0
+    ordered = sorted(values)
+    return ordered[max(math.ceil(fraction * len(ordered)), 1) - 1]
 
 
 class RetryWindow:
@@ -93,8 +121,16 @@ def outage_error() -> InDoubtError:
     return InDoubtError(f"the order service did not accept the order within {OUTAGE_SECONDS_MAX:.0f} s")
 
 
+def encode_order(host: str, order: GeneratedOrder, wait_seconds: int = 0, *, traced: bool = False) -> bytes:
+    """Encode the HTTP request that places an order."""
+    body = msgspec.json.encode(order.body)
+    return encode_post(
+        host, "/v1/orders", body, key=order.key, token=order.token, wait_seconds=wait_seconds, traced=traced
+    )
+
+
 async def place_over_http(
-    connection: HttpConnection, host: str, order: GeneratedOrder, clock: Clock, *, traced: bool = False
+    connection: HttpConnection, order: GeneratedOrder, clock: Clock, *, traced: bool = False
 ) -> FinishedOrderResult:
     """Place an order over HTTP and wait for its final status, retrying with the same idempotency key.
 
@@ -103,10 +139,7 @@ async def place_over_http(
         InDoubtError: If no attempt succeeds for `OUTAGE_SECONDS_MAX`.
         DockyardError: If the response is an error that cannot be retried.
     """
-    body = msgspec.json.encode(order.body)
-    request = encode_post(
-        host, "/v1/orders", body, key=order.key, token=order.token, wait_seconds=get_wait_seconds(order), traced=traced
-    )
+    request = encode_order(connection.host, order, get_wait_seconds(order), traced=traced)
     started_at, window = clock.monotonic(), RetryWindow(clock)
     for attempt in window.attempts():
         try:
@@ -143,7 +176,7 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, to
     probe = build_unknown_product_order(IdGenerator(clock).new("probe"), coordination, token)
     connection = HttpConnection(host, port)
     try:
-        await place_over_http(connection, host, probe, clock)
+        await place_over_http(connection, probe, clock)
     except DockyardError as error:
         if error.code != NAIVE_NOT_ALLOWED:
             raise
@@ -173,35 +206,49 @@ def _parse_body(response: HttpResponse) -> OrderResponseBody:
         return OrderResponseBody()
 
 
+@contextmanager
+def open_http_clients(
+    addresses: Sequence[tuple[str, int]], count: int, clock: Clock, *, traced: bool = False
+) -> Iterator[list[OrderClient]]:
+    """Yield `count` clients with one connection each, spread evenly over `addresses`, which are (host, port) pairs."""
+    connections = [HttpConnection(*address) for address in itertools.islice(itertools.cycle(addresses), count)]
+    try:
+        yield [partial(place_over_http, connection, clock=clock, traced=traced) for connection in connections]
+    finally:
+        for connection in connections:
+            connection.close()
+
+
 async def run_closed_loop(
-    addresses: Sequence[tuple[str, int]],
-    orders: Iterator[GeneratedOrder],
-    concurrency: int,
-    deadline: float,
+    clients: Iterable[OrderClient],
+    orders: Iterable[GeneratedOrder],
     clock: Clock,
     results: LoadResults,
     *,
-    traced: bool = False,
+    timeout_seconds: float | None = None,
+    on_result: Callable[[], None] = lambda: None,
 ) -> None:
-    """Keep `concurrency` orders in flight until the monotonic `deadline`, then wait for the last ones to finish.
+    """Let each client place one order after another, until there are no more. A 401 or 403 ends the run.
 
-    The clients are spread evenly over `addresses`, which are (host, port) pairs. A 401 or 403 ends the run.
+    Each outcome is added to `results` as soon as it is known, and then `on_result` is called. `timeout_seconds` limits
+    the time for one order, including its retries.
     """
+    remaining = iter(orders)
 
-    async def run_client(host: str, port: int) -> None:
-        connection = HttpConnection(host, port)
-        try:
-            while clock.monotonic() < deadline:
-                order = next(orders)
-                try:
-                    results.finished.append(await place_over_http(connection, host, order, clock, traced=traced))
-                except ACCESS_ERRORS:
-                    raise
-                except DockyardError as error:
-                    results.failed.append((order, error.message))
-        finally:
-            connection.close()
+    async def run_client(place: OrderClient) -> None:
+        for order in remaining:
+            try:
+                async with asyncio.timeout(timeout_seconds):
+                    results.finished.append(await place(order))
+                results.last_finished_at = clock.monotonic()
+            except TimeoutError:
+                results.failed.append(OrderTimeoutError(order.key, timeout_seconds or 0))
+            except ACCESS_ERRORS:
+                raise
+            except DockyardError as error:
+                results.failed.append(error)
+            on_result()
 
     async with asyncio.TaskGroup() as group:
-        for index in range(concurrency):
-            group.create_task(run_client(*addresses[index % len(addresses)]))
+        for client in clients:
+            group.create_task(run_client(client))

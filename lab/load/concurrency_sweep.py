@@ -3,17 +3,18 @@
 Interleaving spreads background load on the machine over all levels.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from statistics import median
 from typing import Any, TypeVar, cast
 
-from dockyard.runtime import Clock
-from lab.load.benchmark import POSTGRES, BenchmarkMetrics, BenchmarkRunner, BenchmarkTarget
+from dockyard_cli import PlatformEndpoints
+from lab.load.benchmark import Benchmark, BenchmarkMetrics
 from lab.load.database_usage import CommitAndStatementCounts
 from lab.load.machine_info import describe_machine
 from lab.load.order_generator import OrderSize
 from lab.load.sql_baseline import BaselineResult
+from lab.runner import POSTGRES, Runner
 
 T = TypeVar("T")
 
@@ -70,21 +71,17 @@ class ConcurrencySweepResult:
         return sum(level.failed for level in self.levels)
 
 
-async def run_sweep(
-    plan: ConcurrencySweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
-) -> ConcurrencySweepResult:
+async def run_sweep(plan: ConcurrencySweepPlan, runner: Runner[PlatformEndpoints]) -> ConcurrencySweepResult:
     """Benchmark order placement with 1, 16 and 64 concurrent clients, and return the median results of each.
 
     Creates the test products and warms up first. Each round then measures every load level, including one with large
     (TPC-C) orders, and a plain SQL baseline unless PostgreSQL is external. At the end, the databases are audited for
     guarantee violations.
-
-    Raises:
-        InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.
     """
-    benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
-    idle = await benchmark.prepare()
-    on_progress("warming up")
+    benchmark = Benchmark(runner, plan.coordination, plan.seed)
+    idle = await benchmark.measure_idle()
+    await runner.seed()
+    runner.on_progress("warming up")
     for concurrency, lines in LOAD_LEVELS:
         await benchmark.run_load(concurrency, lines, WARM_UP_SECONDS)
     commits = await benchmark.measure_commits_before_response()
@@ -95,11 +92,11 @@ async def run_sweep(
         concurrency, lines = LOAD_LEVELS[index]
         metrics = await benchmark.measure(concurrency, lines, plan.seconds)
         metrics_by_level[index].append(metrics)
-        if POSTGRES in target.pids:
+        if POSTGRES in runner.pids:
             baselines[index].append(await benchmark.run_baseline(concurrency, BASELINE_SECONDS))
         counter = f"[{step + 1}/{plan.rounds * len(LOAD_LEVELS)}]"
-        on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders/s")
-    report = await benchmark.audit()
+        runner.on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders/s")
+    report = await runner.audit()
     return ConcurrencySweepResult(
         plan.coordination,
         plan.rounds,

@@ -79,7 +79,7 @@ async def count_commits_before_response(
         counts = []
         for order in islice(orders, SAMPLE_ORDERS):
             before = await _wait_until_quiet(database, clock)
-            await place_over_http(connection, host, order, clock)
+            await place_over_http(connection, order, clock)
             counts.append(await database.fetchval(COMMIT_COUNT_SQL) - before)
         return float(median(counts))
     finally:

@@ -86,7 +86,7 @@ class HttpConnection:
     """A keep-alive HTTP connection that connects on first use and reconnects after the server closes it."""
 
     def __init__(self, host: str, port: int) -> None:
-        self._host = host
+        self.host = host
         self._port = port
         self._protocol: _HttpClientProtocol | None = None
 
@@ -108,11 +108,14 @@ class HttpConnection:
         timer = loop.call_later(timeout_seconds, protocol.time_out, timeout_seconds)
         try:
             response = await response_future
+        except asyncio.CancelledError:
+            self.close()  # The next request must not receive this one's response.
+            raise
         finally:
             timer.cancel()
         if error_class := ACCESS_ERROR_BY_STATUS.get(response.status):
             raise error_class(
-                f"{self._host}:{self._port} refused the load test's token with HTTP {response.status}"
+                f"{self.host}:{self._port} refused the load test's token with HTTP {response.status}"
                 f" ({response.body[:300].decode(errors='replace')}):"
                 " check that the service trusts the development key of this --home or --target"
             )
@@ -124,10 +127,10 @@ class HttpConnection:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
                 _, self._protocol = await asyncio.get_running_loop().create_connection(
-                    _HttpClientProtocol, self._host, self._port
+                    _HttpClientProtocol, self.host, self._port
                 )
         except OSError as error:
-            raise UnavailableError(f"cannot connect to {self._host}:{self._port}") from error
+            raise UnavailableError(f"cannot connect to {self.host}:{self._port}") from error
         return self._protocol
 
     def close(self) -> None:

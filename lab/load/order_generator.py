@@ -50,6 +50,21 @@ class OrderFailureScenario(StrEnum):
     FLAKY_PROVIDER = "flaky-provider"
 
 
+# The share of each scenario among the orders that are placed while services are killed.
+# The 1% of unknown items comes from TPC-C.
+SCENARIO_SHARES: Mapping[OrderFailureScenario, float] = {
+    OrderFailureScenario.UNKNOWN_ITEM: 0.01,
+    OrderFailureScenario.SOLD_OUT: 0.03,
+    OrderFailureScenario.DECLINED_CARD: 0.05,
+    OrderFailureScenario.UNSERVED_ZONE: 0.05,
+    OrderFailureScenario.LOST_RESPONSE: 0.03,
+    OrderFailureScenario.FLAKY_PROVIDER: 0.03,
+}
+
+# Shipping rejects one in ten of the orders that a benchmark measures.
+REJECTED_SHARE = 0.1
+BENCHMARK_SHARES: Mapping[OrderFailureScenario, float] = {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}
+
 CARD_TOKENS: Mapping[OrderFailureScenario, str] = {
     OrderFailureScenario.DECLINED_CARD: "tok_declined",
     OrderFailureScenario.LOST_RESPONSE: "tok_lost_response",

@@ -13,6 +13,8 @@ from lab.load.closed_loop import RETRYABLE_STATUSES
 from lab.load.http_client import HttpConnection, HttpResponse, encode_post
 from lab.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_catalogue
 
+# Enough that no product sells out and no carrier fills up during any run.
+INITIAL_STOCK, PARCELS_PER_DAY = 10**9, 10**6
 PRODUCTS_PER_REQUEST = 250
 CARRIERS = (("gull-post", "Gull Post"), ("tide-freight", "Tide Freight"))
 CATALOGUE_SYNC_TIMEOUT_SECONDS = 30.0
@@ -25,18 +27,16 @@ ServiceAddresses = Mapping[str, tuple[str, int]]
 """The host and HTTP port of each service, keyed by service name."""
 
 
-async def seed_platform(
-    addresses: ServiceAddresses, clock: Clock, *, token: str, run_id: str, stock: int, parcels_per_day: int
-) -> None:
+async def seed_platform(addresses: ServiceAddresses, clock: Clock, *, token: str, run_id: str) -> None:
     """Create the load test's products and carriers, and wait until the catalogue has reached the order service.
 
     Repeating the call is safe. Existing products keep their stock. With a new `run_id`, their prices and the carriers'
     capacities are set again. `token` needs the scopes for the catalogue and the carriers.
     """
-    products = build_catalogue(Random(0), stock)  # A fixed seed gives the same catalogue on every run.
+    products = build_catalogue(Random(0), INITIAL_STOCK)  # A fixed seed gives the same catalogue on every run.
     async with asyncio.TaskGroup() as group:
         group.create_task(_create_products(addresses["inventory"], products, token, run_id, clock))
-        group.create_task(_create_carriers(addresses["shipping"], token, run_id, parcels_per_day, clock))
+        group.create_task(_create_carriers(addresses["shipping"], token, run_id, clock))
     await _wait_for_catalogue(addresses["order"], token, run_id, clock)
 
 
@@ -51,11 +51,9 @@ async def _create_products(
     connection.close()
 
 
-async def _create_carriers(
-    address: tuple[str, int], token: str, run_id: str, parcels_per_day: int, clock: Clock
-) -> None:
+async def _create_carriers(address: tuple[str, int], token: str, run_id: str, clock: Clock) -> None:
     connection = HttpConnection(*address)
-    zones = [{"zone": zone, "parcels_per_day": parcels_per_day} for zone in SERVED_ZONES]
+    zones = [{"zone": zone, "parcels_per_day": PARCELS_PER_DAY} for zone in SERVED_ZONES]
     for carrier_id, name in CARRIERS:
         body = msgspec.json.encode({"carrier_id": carrier_id, "name": name, "zones": zones})
         request = encode_post(address[0], "/v1/carriers", body, key=f"{run_id}-{carrier_id}", token=token)

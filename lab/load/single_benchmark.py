@@ -1,20 +1,15 @@
 """The default benchmark of `dockyard bench`, which measures throughput, latency and cost at one concurrency."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from dockyard.runtime import Clock
-from lab.load.benchmark import (
-    BASELINE_SECONDS,
-    WARM_UP_SECONDS,
-    BenchmarkMetrics,
-    BenchmarkRunner,
-    BenchmarkTarget,
-)
+from dockyard_cli import PlatformEndpoints
+from lab.load.benchmark import BASELINE_SECONDS, Benchmark, BenchmarkMetrics
 from lab.load.database_usage import CommitAndStatementCounts
 from lab.load.machine_info import describe_machine
 from lab.load.order_generator import OrderSize
 from lab.load.sql_baseline import BaselineResult
+from lab.runner import WARM_UP_SECONDS, Runner
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,29 +44,25 @@ class BenchmarkResult(BenchmarkMetrics):
     baseline: BaselineResult | None
 
 
-async def run_benchmark(
-    plan: BenchmarkPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
-) -> BenchmarkResult:
+async def run_benchmark(plan: BenchmarkPlan, runner: Runner[PlatformEndpoints]) -> BenchmarkResult:
     """Benchmark order placement on a running platform with a fixed number of concurrent clients.
 
     Creates the test products and warms up first. Afterwards, measures the plain SQL baseline if the plan requests it,
     and audits the databases for guarantee violations.
-
-    Raises:
-        InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.
     """
-    benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
-    idle = await benchmark.prepare()
-    on_progress(f"warming up for {WARM_UP_SECONDS:.0f} s")
+    benchmark = Benchmark(runner, plan.coordination, plan.seed)
+    idle = await benchmark.measure_idle()
+    await runner.seed()
+    runner.on_progress(f"warming up for {WARM_UP_SECONDS:.0f} s")
     await benchmark.run_load(plan.concurrency, plan.lines, WARM_UP_SECONDS)
-    on_progress(f"measuring for {plan.seconds:.0f} s with {plan.concurrency} clients")
+    runner.on_progress(f"measuring for {plan.seconds:.0f} s with {plan.concurrency} clients")
     metrics = await benchmark.measure(plan.concurrency, plan.lines, plan.seconds)
     commits = await benchmark.measure_commits_before_response()
     baseline = None
     if plan.baseline:
-        on_progress(f"measuring the plain SQL baseline for {BASELINE_SECONDS:.0f} s")
+        runner.on_progress(f"measuring the plain SQL baseline for {BASELINE_SECONDS:.0f} s")
         baseline = await benchmark.run_baseline(plan.concurrency)
-    report = await benchmark.audit()
+    report = await runner.audit()
     return BenchmarkResult(
         **metrics.to_dict(),
         coordination=plan.coordination,

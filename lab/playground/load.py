@@ -1,15 +1,12 @@
 """A steady stream of generated orders whose rate can change, with its outcomes for each second."""
 
 import asyncio
-import secrets
 from collections import Counter, deque
 
 from dockyard.runtime import Clock
-from dockyard_cli import PlatformEndpoints, http_addresses
-from lab.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY, generate_orders
-from lab.drill.open_loop_load import ClientRetryProfile, OpenLoopLoadGenerator, count_outcomes, raise_open_file_limit
-from lab.load.seed import seed_platform
-from lab.load.tokens import sign_tokens
+from dockyard_cli import PlatformEndpoints
+from lab.load.open_loop import ClientRetryProfile, OpenLoopLoadGenerator, count_outcomes, raise_open_file_limit
+from lab.runner import Runner
 
 # The load stops this long after its last change, in case the user has left.
 RUN_SECONDS_MAX = 120
@@ -38,13 +35,9 @@ class AdjustableLoad:
         """Create the load test's products, and place orders until the time is up or the task is cancelled."""
         raise_open_file_limit()
         self.seconds.clear()
-        addresses, run_id = http_addresses(platform), f"playground-{secrets.token_hex(6)}"
-        tokens = await asyncio.to_thread(sign_tokens, platform)
-        await seed_platform(
-            addresses, clock, token=tokens.staff, run_id=run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
-        )
-        orders = generate_orders(run_id, tokens.customers)
-        generator = OpenLoopLoadGenerator(addresses["order"], orders, clock, CLIENT_PROFILE)
+        runner = await asyncio.to_thread(Runner, platform)
+        await runner.seed()
+        generator = OpenLoopLoadGenerator(runner.addresses["order"], runner.generate_orders(), clock, CLIENT_PROFILE)
         try:
             async with asyncio.TaskGroup() as group:
                 while self._remaining_seconds:

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from dockyard.db import connect
 from dockyard.errors import UnavailableError
 from dockyard_cli import RetryingHttpClient
-from lab.drill.environment import DrillEnvironment
+from lab.runner import LocalRunner
 
 T = TypeVar("T")
 
@@ -19,7 +19,7 @@ ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Dockside", "postcode": "2
 class ShopClient:
     """One experiment's client for a platform. `api` has every scope, and its deadline bounds all waits."""
 
-    env: DrillEnvironment
+    env: LocalRunner
     api: RetryingHttpClient
     opened_at: datetime
 

@@ -12,8 +12,8 @@ from dockyard.auth import OPERATOR
 from dockyard.runtime import SystemClock
 from dockyard_cli import LocalPlatform, PlatformOptions, open_client, temporary_platform
 from lab.control_group import without_safeguards
-from lab.drill.environment import DrillEnvironment, ProgressCallback
 from lab.drill.registry import DRILLS
+from lab.runner import LocalRunner, Runner
 from lab.tour.client import ShopClient
 from shop.cli import sample_data
 from shop.scopes import STAFF
@@ -42,10 +42,10 @@ class Lab:
     A demonstration and its control get copies that differ only in `is_control`.
     """
 
-    on_progress: ProgressCallback
+    on_progress: Callable[[str], None]
     is_control: bool = False
     _running: ExitStack = field(default_factory=ExitStack)
-    _platforms: dict[bool, DrillEnvironment] = field(default_factory=dict)
+    _platforms: dict[bool, LocalRunner] = field(default_factory=dict)
     _results: dict[Hashable, Any] = field(default_factory=dict)
 
     @asynccontextmanager
@@ -56,7 +56,7 @@ class Lab:
             options = _build_options(is_control=control_platform)
             platform = self._running.enter_context(temporary_platform(options, self.on_progress))
             await sample_data.seed(platform, SystemClock(), EXPERIMENT_TIMEOUT_SECONDS)
-            self._platforms[control_platform] = DrillEnvironment(platform, SystemClock(), self.on_progress)
+            self._platforms[control_platform] = Runner(platform)
         env = self._platforms[control_platform]
         urls = {name: process.url for name, process in env.platform.processes.items()}
         urls["order-admin"] = env.platform.admin_urls["order"]
@@ -114,13 +114,9 @@ class Lab:
 
 
 def _run_drill(lab: Lab, name: str) -> Mapping[str, float | None]:
-    drill, protected = DRILLS[name], not lab.is_control
     lab.stop_platforms()
-    lab.on_progress(f"starting the drill {name}" if protected else f"starting the control group of the drill {name}")
-    with drill.start(lab.on_progress, protected=protected) as env:
-        # The control group is not audited: its lost orders may never finish, and the audit would wait for them.
-        run = drill.run if protected else drill.scenario
-        return uvloop.run(run(env, DRILL_SECONDS, protected=protected)).metrics
+    # The control group is not audited: its lost orders may never finish, and the audit would wait for them.
+    return DRILLS[name].run(DRILL_SECONDS, protected=not lab.is_control, audit=not lab.is_control).metrics
 
 
 @contextmanager

@@ -13,7 +13,6 @@ from dockyard_cli import HOST
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
-from lab.commands.options import with_naive_allowed
 from shop.coordination_modes import CoordinationMode
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
@@ -31,7 +30,7 @@ CONFLICTS = {("shipping", "dispatch_shipment"), ("psp", "void")}
 
 @pytest.fixture(scope="module")
 def seeded(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
-    with start_platform(with_naive_allowed(PlatformOptions())) as platform:
+    with start_platform(PlatformOptions().with_settings("order", allow_naive=True)) as platform:
         assert "lamp" in run(platform, "seed")["created"]["products"]
         yield platform
 

@@ -16,7 +16,6 @@ from redis import Redis
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from lab.commands.options import with_naive_allowed
 from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.conftest import PlatformFactory
@@ -125,7 +124,7 @@ def spans() -> Iterator[LocalTraceCollector]:
 def platform(start_platform: PlatformFactory, spans: LocalTraceCollector) -> Iterator[LocalPlatform]:
     debug_logging = {name: {f"DOCKYARD_{name.upper()}_LOG_LEVEL": "DEBUG"} for name in SERVICE_NAMES}
     with start_platform(
-        with_naive_allowed(PlatformOptions(otlp_endpoint=spans.endpoint, environ=debug_logging))
+        PlatformOptions(otlp_endpoint=spans.endpoint, environ=debug_logging).with_settings("order", allow_naive=True)
     ) as platform:
         yield platform
 

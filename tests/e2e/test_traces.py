@@ -14,7 +14,6 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.traces.spans import Span, decode_spans
 from dockyard_cli.traces.trace_tree import find_traces
-from lab.commands.options import with_naive_allowed
 from shop import span_attributes
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
@@ -242,7 +241,9 @@ def test_application_spans_join_the_order_and_only_requests_start_traces(
     hook = {"PYTHONPATH": str(Path(__file__).parent / "instrumented"), "TOKEN_FILE": str(token_file)}
     in_handler = "shipping: book-shipment > shipping: check the address > shipping: GET > shipping: GET /v1/carriers"
     with collecting() as collector:
-        options = with_naive_allowed(PlatformOptions(otlp_endpoint=collector.endpoint, environ={"shipping": hook}))
+        options = PlatformOptions(otlp_endpoint=collector.endpoint, environ={"shipping": hook}).with_settings(
+            "order", allow_naive=True
+        )
         with start_platform(options, spawn=True) as platform:
             token_file.write_text(platform.token("shipping", CARRIERS))
             with open_shop(platform) as shop:

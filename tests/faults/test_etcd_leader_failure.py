@@ -9,29 +9,22 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HOST
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from lab.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
 from lab.drill.failover_load_client import FailoverLoadClient
-from lab.load.order_generator import OrderGenerator, OrderSize
-from lab.load.seed import seed_platform
-from lab.load.tokens import sign_tokens
-from shop.audit.runner import audit_databases
+from lab.runner import Runner
 from tests.conftest import PlatformFactory
 from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.faults.faulty_platform import FAULT_SECONDS
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
-CLOCK = SystemClock()
 # One kill for every three seconds of the configured fault duration.
 LEADER_KILLS = max(1, round(FAULT_SECONDS / 3))
 ORDERS_BETWEEN_FAULTS = 20
 # After this time, every lease that was not renewed with the new leader has expired.
 LEASE_SECONDS = 5.0
 CUSTOMERS = 2
-RUN = "lease-store"
 
 pytestmark = pytest.mark.skipif(find_etcd() is None, reason="etcd is not installed")
 
@@ -52,16 +45,10 @@ def platform(start_platform: PlatformFactory, etcd: EtcdCluster) -> Iterator[Loc
 
 
 async def test_orders_continue_across_etcd_leader_failures(platform: LocalPlatform, etcd: EtcdCluster) -> None:
-    addresses = {name: (process.host, process.http_port) for name, process in platform.addresses.items()}
-    tokens = sign_tokens(platform)
-    await seed_platform(
-        addresses, CLOCK, token=tokens.staff, run_id=RUN, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
-    )
+    runner = Runner(platform)
+    await runner.seed()
     processes = {name: (HOST, process.http_port) for name, process in platform.replicas("order").items()}
-    customers, stop = (
-        FailoverLoadClient(processes, iter(OrderGenerator(1, {}, OrderSize.ONE, RUN, tokens=tokens.customers)), CLOCK),
-        asyncio.Event(),
-    )
+    customers, stop = FailoverLoadClient(processes, runner.generate_orders(), runner.clock), asyncio.Event()
 
     async def wait_for_orders() -> None:
         results = customers.results
@@ -87,5 +74,5 @@ async def test_orders_continue_across_etcd_leader_failures(platform: LocalPlatfo
         finally:
             stop.set()
     assert customers.results.failed == []
-    report = await audit_databases(platform.database_urls, CLOCK, WAIT_TIMEOUT_SECONDS, print)
+    report = await runner.audit(WAIT_TIMEOUT_SECONDS)
     assert (report.settled, report.violations) == (True, ())

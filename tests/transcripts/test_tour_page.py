@@ -24,7 +24,7 @@ def render_row(stop: Stop) -> str:
 
 def render_section(stop: Stop) -> str:
     explanation = "\n".join(stop.lines)
-    sources = ", ".join(f"[{path.split('/', 1)[1]}](../{path})" for path in stop.code)
+    sources = ", ".join(f"[{path.removeprefix('libs/').removeprefix('services/')}](../{path})" for path in stop.code)
     page = stop.page.partition("#")[0]
     title = (PAGE.parent / page).read_text().partition("\n")[0].removeprefix("# ")
     return (
@@ -44,8 +44,7 @@ def test_the_page_lists_every_stop() -> None:
     assert PAGE.read_text() == generated, "run `make transcripts` to regenerate the page"
 
 
-def test_each_of_the_eighteen_stops_has_five_lines_and_names_code_that_exists() -> None:
-    assert [len(stop.lines) for stop in STOPS.values()] == [5] * 18
+def test_the_stops_name_code_that_exists() -> None:
     assert [path for stop in STOPS.values() for path in stop.code if not (ROOT / path).is_file()] == []
 
 

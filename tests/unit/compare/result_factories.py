@@ -8,7 +8,6 @@ from lab.compare.result import (
     ComparisonResult,
     CoordinationModeResult,
     FaultPhaseResult,
-    LinesOfCode,
     Percentiles,
     RejectedOrderBillingSummary,
     ResourceUsagePerOrder,
@@ -39,7 +38,6 @@ def make_mode_result(name: str, scale: int = 1) -> CoordinationModeResult:
         rules={},
         warm_up_violations=0,
         faults=FaultPhaseResult(200, 200, 0, 0, ("payment", "order"), 9.0, {"confirmed": 200}, 0, 0, {}),
-        lines_of_code=LinesOfCode(100, 1000),
     )
     return result if name != NAIVE else with_violations(result)
 

@@ -9,8 +9,8 @@ from lab.compare.consistency_windows import (
     RecordedStepOperation,
     measure_inconsistency_ms,
     measure_stock_held_ms,
-    quantile,
 )
+from lab.load.closed_loop import quantile
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 STOCK, CHARGE, SHIPMENT = "deduct-stock", "charge", "book-shipment"

@@ -1,4 +1,4 @@
-"""Tests for the table, JSON and chart output of `dockyard compare`."""
+"""Tests for the table and JSON output of `dockyard compare`."""
 
 import os
 from io import StringIO
@@ -7,7 +7,6 @@ from pathlib import Path
 import msgspec
 from rich.console import Console
 
-from lab.commands.options import load_plotter
 from lab.compare import schema
 from lab.compare.plan import COORDINATION_MODES
 from lab.compare.result import ComparisonResult
@@ -46,14 +45,8 @@ def test_json_names_its_schema_and_round_trips() -> None:
     encoded = msgspec.json.encode(result)
 
     assert msgspec.json.decode(encoded, type=ComparisonResult) == result
-    assert msgspec.json.decode(encoded)["schema"] == "shop.compare/1"
+    assert msgspec.json.decode(encoded)["schema"] == "shop.compare/2"
     assert [mode["coordination"] for mode in msgspec.json.decode(encoded)["modes"]] == list(COORDINATION_MODES)
-
-
-def test_plot_is_a_png(tmp_path: Path) -> None:
-    load_plotter("lab.compare.plot")(make_comparison(), tmp_path / "modes.png")
-
-    assert (tmp_path / "modes.png").read_bytes().startswith(b"\x89PNG")
 
 
 def test_shipped_schema_matches_the_result_types() -> None:

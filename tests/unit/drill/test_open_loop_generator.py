@@ -6,7 +6,7 @@ from itertools import repeat
 import pytest
 
 from dockyard.runtime.clock import SystemClock
-from lab.drill.open_loop_load import (
+from lab.load.open_loop import (
     REJECTION_STATUSES,
     ClientRetryProfile,
     OpenLoopLoadGenerator,

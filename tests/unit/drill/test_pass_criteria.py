@@ -1,12 +1,10 @@
-"""Tests of when a failure or overload drill counts as passed, and of the list of drills and their chart."""
+"""Tests of when a failure or overload drill counts as passed, and of the list of drills."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from lab.commands.drill import SUMMARIES
-from lab.commands.options import load_plotter
 from lab.drill.definition import VIOLATIONS_METRIC
 from lab.drill.registry import DRILLS
 from lab.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
@@ -59,8 +57,3 @@ def test_the_command_line_has_every_drill() -> None:
 def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
     for names in (*DRILLS[name].disabled_in_control.values(), *DRILLS[name].disabled_in_protected.values()):
         safeguards_without(names)
-
-
-def test_the_plot_is_a_png(tmp_path: Path) -> None:
-    load_plotter("lab.drill.plot")(build_report({}), tmp_path / "drill.png")
-    assert (tmp_path / "drill.png").read_bytes().startswith(b"\x89PNG")

@@ -8,10 +8,8 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from dockyard_cli.cli import create_app
-from dockyard_cli.local.options import PlatformOptions
 from lab.commands import demo
-from lab.commands.options import with_naive_allowed
-from lab.load.closed_loop import FinishedOrderResult, LoadResults
+from lab.load.closed_loop import FinishedOrderResult, LoadResults, OrderTimeoutError
 from lab.load.crash_recovery_demo import EMPTY_AUDIT_REPORT, DemoResult
 from lab.load.order_generator import OrderGenerator, OrderSize
 from shop.audit.rules import GuaranteeViolation
@@ -27,11 +25,9 @@ def make_demo_result(coordination: str, *violations: GuaranteeViolation) -> Demo
     orders = OrderGenerator(1, {}, OrderSize.ONE, "run", coordination, tokens=["token"])
     results = LoadResults(
         finished=[FinishedOrderResult(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
-        failed=[(orders.next(), "ord_1 is still pending after 15 s")] if violations else [],
+        failed=[OrderTimeoutError("ord_1", 15)] if violations else [],
     )
-    return DemoResult(
-        coordination, results, (("payment", 7),), 0, None, AuditReport(True, RECORD_COUNTS, violations), 1.0
-    )
+    return DemoResult(coordination, results, ["payment"], 0, None, AuditReport(True, RECORD_COUNTS, violations), 1.0)
 
 
 def render_demo(result: DemoResult) -> str:
@@ -90,13 +86,3 @@ def test_help_warns_that_naive_mode_is_expected_to_fail(command: str) -> None:
     assert "naive is expected to fail" in output
     assert "Naive mode exits with code 2" in " ".join(output.split())
     assert all(coordination in output for coordination in CoordinationMode)
-
-
-def test_allowing_naive_orders_preserves_other_settings() -> None:
-    options = PlatformOptions(
-        environ={"order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG"}, "psp": {"DOCKYARD_PSP_SEED": "1"}}
-    )
-    assert with_naive_allowed(options).environ == {
-        "order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "DOCKYARD_ORDER_ALLOW_NAIVE": "true"},
-        "psp": {"DOCKYARD_PSP_SEED": "1"},
-    }

@@ -3,13 +3,22 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from itertools import islice
 
 import msgspec
 import pytest
 
 from dockyard.errors import InDoubtError, InvalidRequestError
 from lab.load import closed_loop
-from lab.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
+from lab.load.closed_loop import (
+    FinishedOrderResult,
+    LoadResults,
+    OrderTimeoutError,
+    check_coordination_allowed,
+    open_http_clients,
+    place_over_http,
+    run_closed_loop,
+)
 from lab.load.http_client import HttpConnection
 from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, OrderGenerator, OrderSize
 from shop.coordination_modes import CoordinationMode
@@ -52,7 +61,7 @@ def generate_order(coordination: str) -> GeneratedOrder:
 async def place_order(port: int, order: GeneratedOrder, clock: ManualClock) -> str:
     connection = HttpConnection(HOST, port)
     try:
-        return (await place_over_http(connection, HOST, order, clock)).status
+        return (await place_over_http(connection, order, clock)).status
     finally:
         connection.close()
 
@@ -107,6 +116,33 @@ async def test_retries_are_limited_by_time_and_not_by_count(
         else:
             with pytest.raises(InDoubtError, match="within 120 s"):
                 await placing
+
+
+async def test_late_response_to_an_abandoned_order_is_not_taken_for_the_next_order() -> None:
+    clock, results, order_ids = ManualClock(), LoadResults(), iter(["ord_late", "ord_next"])
+    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=["token"])
+
+    def abandon_the_first(_: bytes) -> StubHttpResponse:
+        if (order_id := next(order_ids)) == "ord_late":
+            timeout.reschedule(0)
+        return 201, {"order_id": order_id, "status": "confirmed"}
+
+    async with stub_order_service(abandon_the_first) as port:
+        with open_http_clients([(HOST, port)], 1, clock) as (place,):
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(None) as timeout:
+                    await place(orders.next())
+            await run_closed_loop([place], islice(orders, 1), clock, results)
+    assert [result.order_id for result in results.finished] == ["ord_next"]
+
+
+async def test_order_that_exceeds_the_timeout_counts_as_timed_out() -> None:
+    async def never_finish(_: GeneratedOrder) -> FinishedOrderResult:
+        return await asyncio.Future[FinishedOrderResult]()
+
+    results = LoadResults()
+    await run_closed_loop([never_finish], [generate_order("tcc")] * 2, ManualClock(), results, timeout_seconds=0)
+    assert (results.count, results.timed_out) == (2, 2)
 
 
 async def test_naive_not_allowed_error_suggests_allow_naive() -> None:

@@ -1,7 +1,6 @@
-"""Tests that benchmark results at several concurrency levels are aggregated and shown as a table, chart and JSON."""
+"""Tests that benchmark results at several concurrency levels are aggregated and shown as a table and JSON."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -10,7 +9,6 @@ from typer.testing import CliRunner
 
 from dockyard.errors import InvalidRequestError
 from dockyard_cli.cli import create_app
-from lab.commands.options import load_plotter
 from lab.load.benchmark import BenchmarkMetrics
 from lab.load.concurrency_sweep import LOAD_LEVELS, ConcurrencySweepResult, recursive_median, summarise_level
 from lab.load.database_usage import CommitAndStatementCounts
@@ -87,9 +85,7 @@ def test_table_shows_every_load_level_and_the_baseline() -> None:
     assert "commits per order" in output and "plain SQL baseline" in output
 
 
-def test_plot_is_a_png_and_json_round_trips(tmp_path: Path) -> None:
-    load_plotter("lab.load.plot")(make_sweep(), tmp_path / "sweep.png")
-    assert (tmp_path / "sweep.png").read_bytes().startswith(b"\x89PNG")
+def test_json_round_trips() -> None:
     assert msgspec.json.decode(msgspec.json.encode(make_sweep()), type=ConcurrencySweepResult) == make_sweep()
 
 

@@ -12,11 +12,10 @@ from dockyard.errors import DockyardError, PermissionDeniedError, Unauthenticate
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HostEnvironmentError
 from dockyard_cli.remote_deployment import RemoteDeployment
-from lab.compare.order_placement import OrderPlacementResults, place_orders
 from lab.drill.failover_load_client import FailoverLoadClient
-from lab.drill.load_subprocess import run_in_subprocess
-from lab.drill.open_loop_load import OpenLoopLoadGenerator
-from lab.load.closed_loop import LoadResults, run_closed_loop
+from lab.load.closed_loop import LoadResults, open_http_clients, run_closed_loop
+from lab.load.load_subprocess import run_in_subprocess
+from lab.load.open_loop import OpenLoopLoadGenerator
 from lab.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
 from lab.load.tokens import sign_tokens
 from tests.tokens import ISSUER
@@ -31,7 +30,8 @@ Orders = Iterator[GeneratedOrder]
 
 
 async def closed_loop(address: Address, orders: Orders) -> None:
-    await run_closed_loop([address], orders, 1, CLOCK.monotonic() + WAIT_TIMEOUT_SECONDS, CLOCK, LoadResults())
+    with open_http_clients([address], 1, CLOCK) as clients:
+        await run_closed_loop(clients, orders, CLOCK, LoadResults())
 
 
 async def open_loop(address: Address, orders: Orders) -> None:
@@ -46,12 +46,8 @@ async def failover(address: Address, orders: Orders) -> None:
     await FailoverLoadClient({"order": address}, orders, CLOCK).run(1, asyncio.Event())
 
 
-async def comparison(address: Address, orders: Orders) -> None:
-    await place_orders(address, [*islice(orders, 2)], 1, WAIT_TIMEOUT_SECONDS, CLOCK, OrderPlacementResults())
-
-
 @pytest.mark.parametrize(("status", "error"), [(401, UnauthenticatedError), (403, PermissionDeniedError)])
-@pytest.mark.parametrize("generate_load", [closed_loop, open_loop, failover, comparison])
+@pytest.mark.parametrize("generate_load", [closed_loop, open_loop, failover])
 async def test_first_refused_token_ends_the_run(
     generate_load: Callable[[Address, Orders], Awaitable[None]], status: int, error: type[DockyardError]
 ) -> None:

@@ -1,24 +1,17 @@
-"""The runner of `dockyard compare`, which benchmarks each coordination mode, kills services and audits."""
+"""The experiment of `dockyard compare`, which benchmarks each coordination mode, kills services and audits."""
 
 import asyncio
 import os
-import signal
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import partial
 from itertools import islice
 from pathlib import Path
 
 from dockyard.db import connect
-from dockyard.errors import NotFoundError
-from dockyard.runtime import Clock, IdGenerator
-from dockyard_cli import LocalPlatform
-from lab.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms, quantile
-from lab.compare.lines_of_code import count_mode_lines
+from lab.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms
 from lab.compare.order_history_queries import fetch_lifecycles, fetch_owning_order_ids, fetch_statement_summary
-from lab.compare.order_placement import OrderPlacementResults, place_orders, wait_until
 from lab.compare.plan import ComparisonPlan, PlannedLoadSlice, get_order_timeout_seconds, plan_slices
 from lab.compare.resource_usage import PlatformResourceUsage, ResourceMeter
 from lab.compare.result import (
@@ -26,64 +19,59 @@ from lab.compare.result import (
     ComparisonResult,
     CoordinationModeResult,
     FaultPhaseResult,
-    LinesOfCode,
     Percentiles,
     RejectedOrderBillingSummary,
     ResourceUsagePerOrder,
 )
-from lab.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, BenchmarkTarget
-from lab.load.crash_recovery_demo import KILL_SCHEDULE, SCENARIO_SHARES
+from lab.load.closed_loop import LoadResults, quantile
 from lab.load.machine_info import describe_machine
-from lab.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
-from lab.load.seed import seed_platform
-from lab.load.tokens import sign_tokens
-from shop.audit.runner import audit_databases
+from lab.load.order_generator import (
+    BENCHMARK_SHARES,
+    REJECTED_SHARE,
+    SCENARIO_SHARES,
+    GeneratedOrder,
+    OrderFailureScenario,
+)
+from lab.runner import LocalRunner
 from shop.audit.transaction_index import GuaranteeViolation
 
 IDLE_MEASUREMENT_SECONDS = 3.0
-SETTLE_TIMEOUT_SECONDS = 60.0
 # The platform counts as quiet after this period without progress. The wait for that ends at the timeout.
 QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
 POLL_INTERVAL_SECONDS = 0.1
 # A lower bound that prevents a division by zero if no order of a slice finishes.
 SLICE_SECONDS_MIN = 0.001
-SERVERS = ("postgres", "redis")
 UNATTRIBUTED = ""
 
 IN_FLIGHT_SAGAS_SQL = "SELECT count(*) FROM sagas WHERE status IN ('running', 'compensating')"
 IN_FLIGHT_CHOREOGRAPHIES_SQL = "SELECT count(*) FROM choreographies WHERE status IN ('running', 'aborted')"
 LAST_EVENT_SQL = "SELECT pg_sequence_last_value(pg_get_serial_sequence('events', 'sequence')::regclass)"
 
-ProgressCallback = Callable[[str], None]
-
 
 @dataclass(slots=True)
 class RawModeMeasurements:
     """The order outcomes, durations and resource usage collected so far while benchmarking one coordination mode."""
 
-    results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
+    results: LoadResults = field(default_factory=LoadResults)
     seconds: float = 0.0
     orders_per_s: list[float] = field(default_factory=list)
     usage: PlatformResourceUsage = field(default_factory=PlatformResourceUsage)
-    fault_results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
+    fault_results: LoadResults = field(default_factory=LoadResults)
     fault_seconds: float = 0.0
     killed: list[str] = field(default_factory=list)
 
 
-class ComparisonRunner:
-    """A runner that benchmarks the checkout coordination modes on a local platform that has no other clients."""
+class Comparison:
+    """A benchmark of the checkout coordination modes on a seeded local platform that has no other clients."""
 
-    def __init__(
-        self, plan: ComparisonPlan, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback
-    ) -> None:
+    def __init__(self, plan: ComparisonPlan, runner: LocalRunner) -> None:
         self._plan = plan
-        self._platform = platform
-        self._clock = clock
-        self._on_progress = on_progress
-        self._target = build_target(platform)
-        self._run_id = IdGenerator(clock).new("compare")
+        self._runner = runner
+        self._platform = runner.platform
+        self._clock = runner.clock
+        self._on_progress = runner.on_progress
         self._measurements = {coordination: RawModeMeasurements() for coordination in plan.modes}
-        self._meter = ResourceMeter(self._target, platform.redis_url)
+        self._meter = ResourceMeter(runner)
 
     async def run(self) -> ComparisonResult:
         """Measure every coordination mode with and without crashes, audit the databases, and return the results.
@@ -93,15 +81,6 @@ class ComparisonRunner:
         """
         started_at = self._clock.monotonic()
         load_average = os.getloadavg()[0]
-        self._on_progress("loading 1,000 products and two carriers")
-        await seed_platform(
-            self._target.addresses,
-            self._clock,
-            token=self._target.tokens.staff,
-            run_id=self._run_id,
-            stock=INITIAL_STOCK,
-            parcels_per_day=PARCELS_PER_DAY,
-        )
         async with self._meter as meter:
             machine = describe_machine() | {
                 "postgres": await meter.fetch_postgres_version(),
@@ -150,16 +129,12 @@ class ComparisonRunner:
         Returns the time at which the warm-up ended and the measurement began.
         """
         generators = {
-            coordination: iter(
-                self._create_generator(coordination, {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0)
-            )
-            for coordination in self._measurements
+            mode: self._runner.generate_orders(mode, BENCHMARK_SHARES, seed=self._plan.seed)
+            for mode in self._plan.modes
         }
         for coordination, generator in generators.items():
             self._on_progress(f"{coordination}: warming up with {self._plan.warm_up_orders} orders")
-            await self._place_orders(
-                coordination, list(islice(generator, self._plan.warm_up_orders)), OrderPlacementResults()
-            )
+            await self._place_orders(coordination, list(islice(generator, self._plan.warm_up_orders)), LoadResults())
             await self._wait_until_quiet()
         measured_from = self._clock.now()
         slices = plan_slices(self._plan)
@@ -174,7 +149,7 @@ class ComparisonRunner:
         return measured_from
 
     async def _run_slice(self, planned: PlannedLoadSlice, orders: Sequence[GeneratedOrder]) -> float:
-        measurements, results = self._measurements[planned.coordination], OrderPlacementResults()
+        measurements, results = self._measurements[planned.coordination], LoadResults()
         before, started_at = await self._meter.read(), self._clock.monotonic()
         await self._place_orders(planned.coordination, orders, results)
         seconds = max(results.last_finished_at - started_at, SLICE_SECONDS_MIN)
@@ -182,7 +157,8 @@ class ComparisonRunner:
         measurements.usage += await self._meter.read() - before
         measurements.seconds += seconds
         measurements.orders_per_s.append(len(results.finished) / seconds)
-        measurements.results.add(results)
+        measurements.results.finished += results.finished
+        measurements.results.failed += results.failed
         return len(results.finished) / seconds
 
     async def _run_fault_phase(self) -> datetime:
@@ -190,70 +166,38 @@ class ComparisonRunner:
         started_at = self._clock.now()
         for coordination, measurements in self._measurements.items():
             self._on_progress(f"{coordination}: placing {self._plan.fault_orders} orders while killing services")
-            orders = list(islice(self._create_generator(coordination, SCENARIO_SHARES, 1), self._plan.fault_orders))
+            generator = self._runner.generate_orders(coordination, SCENARIO_SHARES, seed=self._plan.seed + 1)
+            orders, results = list(islice(generator, self._plan.fault_orders)), measurements.fault_results
             mode_started_at = self._clock.monotonic()
             async with asyncio.TaskGroup() as group:
-                placement = group.create_task(self._place_orders(coordination, orders, measurements.fault_results))
-                group.create_task(self._kill_services(measurements, placement.done))
+                group.create_task(self._place_orders(coordination, orders, results))
+                measurements.killed = await self._runner.kill_services(results, len(orders))
             measurements.fault_seconds = self._clock.monotonic() - mode_started_at
             await asyncio.to_thread(self._wait_all_ready)
             await self._wait_until_quiet()
-            timed_out = len(measurements.fault_results.timed_out)
-            self._on_progress(
-                f"{coordination}: {len(measurements.fault_results.finished)} orders finished, {timed_out} timed out"
-            )
+            self._on_progress(f"{coordination}: {len(results.finished)} orders finished, {results.timed_out} timed out")
         return started_at
-
-    async def _kill_services(self, measurements: RawModeMeasurements, is_finished: Callable[[], bool]) -> None:
-        for share, service in KILL_SCHEDULE:
-            threshold = share * self._plan.fault_orders
-            if not await wait_until(
-                partial(measurements.fault_results.has_reached, threshold), self._clock, is_finished
-            ):
-                return
-            try:
-                self._platform.kill(service, signal.SIGKILL)
-            except NotFoundError:
-                continue  # The service is restarting and has no process to kill.
-            measurements.killed.append(service)
-            self._on_progress(f"  killed the {service} service with SIGKILL")
 
     def _wait_all_ready(self) -> None:
         for name in self._platform.services:
             self._platform.wait_ready(name)
 
-    def _create_generator(
-        self, coordination: str, shares: Mapping[OrderFailureScenario, float], phase: int
-    ) -> OrderGenerator:
-        """Create a generator of test orders that are the same in every coordination mode, but with distinct keys."""
-        key_prefix, tokens = f"{self._run_id}-{coordination}-{phase}", self._target.tokens.customers
-        return OrderGenerator(self._plan.seed + phase, shares, OrderSize.ONE, key_prefix, coordination, tokens=tokens)
-
-    async def _place_orders(
-        self, coordination: str, orders: Sequence[GeneratedOrder], results: OrderPlacementResults
-    ) -> None:
-        address = self._target.addresses["order"]
-        await place_orders(
-            address, orders, self._plan.customers, get_order_timeout_seconds(coordination), self._clock, results
-        )
+    async def _place_orders(self, coordination: str, orders: Sequence[GeneratedOrder], results: LoadResults) -> None:
+        timeout_seconds = get_order_timeout_seconds(coordination)
+        await self._runner.place_orders(orders, self._plan.customers, results, timeout_seconds=timeout_seconds)
 
     async def _wait_until_quiet(self) -> None:
         """Wait, up to a timeout, until no checkout is in flight and no new order events appear.
 
         The background work that follows a batch of orders then counts towards the batch's cost.
         """
-        connection = await connect(self._target.database_urls["order"])
+        connection = await connect(self._platform.database_urls["order"])
         try:
-            has_choreographies = await connection.fetchval("SELECT to_regclass('choreographies') IS NOT NULL")
-            deadline, quiet_since, previous = (
-                self._clock.monotonic() + QUIET_TIMEOUT_SECONDS,
-                self._clock.monotonic(),
-                None,
-            )
+            quiet_since, previous = self._clock.monotonic(), None
+            deadline = quiet_since + QUIET_TIMEOUT_SECONDS
             while self._clock.monotonic() < deadline:
                 in_flight = await connection.fetchval(IN_FLIGHT_SAGAS_SQL)
-                if has_choreographies:
-                    in_flight += await connection.fetchval(IN_FLIGHT_CHOREOGRAPHIES_SQL)
+                in_flight += await connection.fetchval(IN_FLIGHT_CHOREOGRAPHIES_SQL)
                 current = (await connection.fetchval(LAST_EVENT_SQL), in_flight)
                 if in_flight or current != previous:
                     quiet_since, previous = self._clock.monotonic(), current
@@ -268,9 +212,7 @@ class ComparisonRunner:
     async def _build_results(
         self, measured_from: datetime, faults_from: datetime
     ) -> tuple[tuple[CoordinationModeResult, ...], int]:
-        self._on_progress("auditing the databases")
-        urls = self._target.database_urls
-        report = await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._on_progress)
+        report, urls = await self._runner.audit(), self._platform.database_urls
         lifecycles = await fetch_lifecycles(urls)
         attributed = attribute_violations(report.violations, lifecycles, await fetch_owning_order_ids(urls))
         modes = []
@@ -300,10 +242,7 @@ class ComparisonRunner:
                 for item in measurements.results.finished
                 if item.order.scenario is OrderFailureScenario.UNSERVED_ZONE and item.status == "rejected"
             ]
-            summary = await fetch_statement_summary(urls, rejected_ids)
-            rejected = RejectedOrderBillingSummary(
-                summary.orders, summary.statements, summary.lines_per_order, summary.unrefunded_minor_units
-            )
+            rejected = await fetch_statement_summary(urls, rejected_ids)
             modes.append(build_mode_result(coordination, measurements, audit, rejected))
         return tuple(modes), len(attributed[UNATTRIBUTED])
 
@@ -350,8 +289,8 @@ def build_mode_result(
         coordination=coordination,
         orders=results.count,
         finished=len(results.finished),
-        unfinished=len(results.timed_out),
-        failed=len(results.failed),
+        unfinished=results.timed_out,
+        failed=len(results.failed) - results.timed_out,
         outcomes=dict(results.count_outcomes().most_common()),
         orders_per_s=round(len(results.finished) / max(measurements.seconds, SLICE_SECONDS_MIN), 1),
         orders_per_s_by_slice=tuple(round(rate, 1) for rate in measurements.orders_per_s),
@@ -368,7 +307,6 @@ def build_mode_result(
         rules=_count_by_rule(audit.violations),
         warm_up_violations=audit.warm_up_violations,
         faults=build_fault_result(measurements, audit.fault_violations),
-        lines_of_code=LinesOfCode(*count_mode_lines(coordination)),
     )
 
 
@@ -377,8 +315,8 @@ def build_fault_result(measurements: RawModeMeasurements, violations: Sequence[G
     return FaultPhaseResult(
         orders=results.count,
         finished=len(results.finished),
-        unfinished=len(results.timed_out),
-        failed=len(results.failed),
+        unfinished=results.timed_out,
+        failed=len(results.failed) - results.timed_out,
         killed=tuple(measurements.killed),
         seconds=round(measurements.fault_seconds, 1),
         outcomes=dict(results.count_outcomes().most_common()),
@@ -416,16 +354,6 @@ def compute_cost(usage: PlatformResourceUsage, divisor: float) -> ResourceUsageP
         grpc_calls=round(usage.grpc_calls / divisor, 2),
         loopback_bytes=round(usage.loopback_bytes / divisor),
     )
-
-
-def build_target(platform: LocalPlatform) -> BenchmarkTarget:
-    """Collect the addresses, tokens, database URLs and process ids needed to benchmark a local platform.
-
-    The platform must have started its own PostgreSQL and Redis.
-    """
-    addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
-    pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
-    return BenchmarkTarget(addresses, sign_tokens(platform), platform.database_urls, pids, platform.admin_urls)
 
 
 def get_filesystem_type(path: Path) -> str:

@@ -1,18 +1,12 @@
 """Hostile HTTP clients that send oversized or deeply nested requests from a single machine.
 
-`python -m tests.hostile_client_benchmark.http_attacks ATTACK HOST PORT` prints "ready" once the attack has warmed up,
-and runs until it is killed. The attacker is a customer whose token is in `DOCKYARD_TOKEN`, so that its requests are not
-rejected before they are validated.
+The attacker has a customer's token, so that its requests are not rejected before they are validated.
 """
 
 import asyncio
 import json
-import os
-import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-
-import uvloop
 
 from lab.load.http_client import encode_post
 
@@ -20,12 +14,8 @@ HUGE_BYTES = 60_000_000
 CHUNK_BYTES = 1_000_000
 BODIES_PER_SECOND = 6
 NESTED_LEVELS = 100_000
-# How long an attack runs before it is reported as ready.
-WARM_UP_SECONDS = 2.0
 # The time limit for sending one request and reading its response.
 RESPONSE_TIMEOUT_SECONDS = 5.0
-READY = "ready"
-TOKEN_VARIABLE = "DOCKYARD_TOKEN"
 
 LINE = {"sku": "lamp", "quantity": 1}
 UNKNOWN_KEYS = {"lines": [LINE | {f"k{number}": 0 for number in range(230)}] * 100}
@@ -81,12 +71,7 @@ ATTACKS: Mapping[str, Attack] = {
 }
 
 
-async def main(attack: str, host: str, port: int) -> None:
-    asyncio.get_running_loop().call_later(WARM_UP_SECONDS, lambda: print(READY, flush=True))
-    await ATTACKS[attack](host, port, os.environ[TOKEN_VARIABLE])
-
-
-if __name__ == "__main__":
-    # Give the server priority on the CPU, so that the benchmark measures the server's work and not the attacker's.
-    os.nice(19)
-    uvloop.run(main(sys.argv[1], sys.argv[2], int(sys.argv[3])))
+async def run_attack(attack: str, host: str, port: int, token: str, seconds: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await ATTACKS[attack](host, port, token)

@@ -1,23 +1,27 @@
-"""The console's page times with many stored orders, and what an open page costs in throughput (`make bench-console`).
+"""The console's page times with many stored orders, and what an open page costs in throughput.
 
 Rounds with and without an open page alternate on one platform. The browser's own CPU time is not included, because it
 normally runs on another machine. The results do not affect the exit code.
 """
 
-import argparse
 import asyncio
+from collections.abc import Mapping
 from statistics import median, quantiles
+from typing import Annotated
 
 import asyncpg
 import httpx
+import typer
 import uvloop
 
+from dockyard.auth import OPERATOR
 from dockyard.runtime import SystemClock
-from dockyard_cli import LocalPlatform, PlatformOptions, print_stderr, temporary_platform
-from dockyard_cli.console.links import sign_in_link
-from dockyard_cli.options_and_output import print_line
-from lab.commands.bench import build_target
-from tests.ab_benchmark import PlatformLoadGenerator
+from dockyard_cli import JsonOption, LocalPlatform, PlatformOptions, print_stderr
+from lab.load.benchmark import Benchmark
+from lab.load.order_generator import OrderSize
+from lab.report import Reporter
+from lab.runner import WARM_UP_SECONDS, LocalRunner, Runner, start_runner
+from shop.coordination_modes import CoordinationMode
 
 CUSTOMERS = 64
 # The seconds between two polls of each page.
@@ -49,7 +53,7 @@ async def store_orders(platform: LocalPlatform, count: int) -> None:
     await connection.close()
 
 
-async def count_orders(load: PlatformLoadGenerator, http: httpx.AsyncClient, path: str, seconds: float) -> int:
+async def count_orders(load: Benchmark, http: httpx.AsyncClient, path: str, seconds: float) -> int:
     """Return the orders that finish in one round, while a page is polled unless `path` is empty."""
 
     async def poll() -> None:
@@ -60,16 +64,18 @@ async def count_orders(load: PlatformLoadGenerator, http: httpx.AsyncClient, pat
 
     async with asyncio.TaskGroup() as group:
         polling = group.create_task(poll())
-        result = await load.run_round(seconds)
+        results = await load.run_load(CUSTOMERS, OrderSize.ONE, seconds)
         polling.cancel()
-    return result.orders
+    return len(results.finished)
 
 
-async def measure(platform: LocalPlatform, orders: int, rounds: int, seconds: float) -> None:
+async def measure(runner: LocalRunner, orders: int, rounds: int, seconds: float) -> Mapping[str, str]:
+    """Return the formatted result of each measurement, by its description."""
+    platform, load = runner.platform, Benchmark(runner, CoordinationMode.ORCHESTRATED, seed=1, traced=True)
     async with httpx.AsyncClient(base_url=platform.console_url, follow_redirects=True, timeout=60) as http:
-        print_line(f"sign-in and first page: {await time_page(http, sign_in_link(platform, '')):.0f} ms")
-        load = PlatformLoadGenerator(build_target(platform), CUSTOMERS)
-        await load.open()
+        sign_in = f"/sign-in?token={platform.issuer.issue('benchmark', [OPERATOR])}"
+        results = {"sign-in and first page": f"{await time_page(http, sign_in):.0f} ms"}
+        await load.run_load(CUSTOMERS, OrderSize.ONE, WARM_UP_SECONDS)
         ratios: dict[str, list[float]] = {path: [] for path in OPEN_PAGES}
         for number in range(rounds):
             paths = ["", *OPEN_PAGES][:: -1 if number % 2 else 1]
@@ -79,25 +85,28 @@ async def measure(platform: LocalPlatform, orders: int, rounds: int, seconds: fl
                 values.append(counts[path] / counts[""])
         for path, values in ratios.items():
             lower, middle, upper = quantiles(values, n=4)
-            print_line(f"throughput with {path} open: x{middle:.2f} (quartiles {lower:.2f} to {upper:.2f})")
+            results[f"throughput with {path} open"] = f"x{middle:.2f} (quartiles {lower:.2f} to {upper:.2f})"
         print_stderr(f"storing {orders:,} orders")
         await store_orders(platform, orders)
         for path in TIMED_PAGES:
             times = [await time_page(http, path) for _ in range(5)]
-            print_line(
-                f"{path} with {orders:,} more orders: median {median(times):.0f} ms, slowest {max(times):.0f} ms"
+            results[f"{path} with {orders:,} more orders"] = (
+                f"median {median(times):.0f} ms, slowest {max(times):.0f} ms"
             )
+    return results
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m tests.console.benchmark", description=__doc__)
-    parser.add_argument("--orders", type=int, default=100_000, help="orders to store (default: 100000)")
-    parser.add_argument("--rounds", type=int, default=10, help="number of rounds, at least 2 (default: 10)")
-    parser.add_argument("--seconds", type=float, default=6.0, help="duration of each measurement (default: 6)")
-    options = parser.parse_args()
-    with temporary_platform(PlatformOptions(console=True), print_stderr) as platform:
-        uvloop.run(measure(platform, options.orders, options.rounds, options.seconds))
+def main(
+    orders: Annotated[int, typer.Option(help="Orders to store.")] = 100_000,
+    rounds: Annotated[int, typer.Option(min=2, help="Number of rounds.")] = 10,
+    seconds: Annotated[float, typer.Option(help="Duration of each measurement.")] = 6.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Measure the console's page times, and its cost in throughput."""
+    with start_runner(PlatformOptions(console=True), Runner) as runner:
+        results = uvloop.run(measure(runner, orders, rounds, seconds))
+    Reporter(as_json).finish(results, lambda: "\n".join(f"{name}: {result}" for name, result in results.items()))
 
 
 if __name__ == "__main__":
-    main()
+    typer.run(main)

@@ -16,9 +16,8 @@ from msgspec.structs import replace
 
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.runtime import Clock
-from lab.compare.consistency_windows import quantile
-from lab.load.closed_loop import OrderResponseBody
-from lab.load.http_client import HttpConnection, encode_post
+from lab.load.closed_loop import OrderResponseBody, encode_order, quantile
+from lab.load.http_client import HttpConnection
 from lab.load.order_generator import GeneratedOrder
 
 # Simulates the connection limit of a load balancer. Requests beyond it fail without being sent.
@@ -37,7 +36,7 @@ TICKS_PER_SECOND = 100
 
 
 def raise_open_file_limit() -> None:
-    """Set the open file limit of this process and its children high enough for the drill's connections.
+    """Set the open file limit of this process and its children high enough for the load's connections.
 
     The hard limit is not exceeded.
     """
@@ -127,10 +126,7 @@ class OpenLoopLoadGenerator:
             return RequestOutcome.FAILED
         connection = self._idle_connections.pop() if self._idle_connections else self._connect()
         timeout_seconds = self._profile.timeout_seconds
-        body = msgspec.json.encode(order.body)
-        request = encode_post(
-            self._address[0], "/v1/orders", body, key=order.key, token=order.token, wait_seconds=timeout_seconds
-        )
+        request = encode_order(connection.host, order, timeout_seconds)
         try:
             response = await connection.send(request, timeout_seconds + RESPONSE_GRACE_SECONDS)
         except (UnavailableError, InDoubtError):

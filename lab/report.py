@@ -1,0 +1,48 @@
+"""The output of every experiment: a table or JSON, an optional chart, and the exit code."""
+
+import sys
+from collections.abc import Callable
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dockyard_cli import EXIT_FAILED, HostEnvironmentError, print_result, print_stderr
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+PlotOption = Annotated[
+    Path | None, typer.Option(dir_okay=False, help="Save a chart to this PNG file (needs matplotlib).")
+]
+
+
+class Reporter:
+    """A printer of an experiment's result. Create it before the experiment, which then fails early without Matplotlib.
+
+    Args:
+        as_json: True to print the result as JSON.
+        plot: Where to save a chart, if anywhere.
+        plotter: The module whose function `save_chart(result, path)` draws it.
+
+    Raises:
+        HostEnvironmentError: If a chart is requested and Matplotlib is not installed.
+    """
+
+    def __init__(self, as_json: bool, plot: Path | None = None, plotter: str = "") -> None:
+        self._as_json = as_json
+        self._plot = plot
+        try:
+            self._plotter = import_module(plotter) if plot else None
+        except ModuleNotFoundError as error:
+            raise HostEnvironmentError(f"--plot requires {error.name}: run `pip install matplotlib`") from None
+
+    def finish(self, result: Any, render: "Callable[[], RenderableType]", *, passed: bool = True) -> None:
+        """Save the chart and print the result. Exit with code 1 unless the experiment passed."""
+        if self._plotter is not None:
+            self._plotter.save_chart(result, self._plot)
+            print_stderr(f"chart saved to {self._plot}")
+        print_result(result, self._as_json, render)
+        if not passed:
+            sys.exit(EXIT_FAILED)

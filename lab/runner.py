@@ -1,0 +1,185 @@
+"""The runner that all experiments share: it starts a platform, seeds it, places orders and audits the result."""
+
+import signal
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import cached_property
+from itertools import count, takewhile
+from pathlib import Path
+from typing import Generic, TypeVar
+
+import uvloop
+
+from dockyard.errors import NotFoundError
+from dockyard.runtime import IdGenerator, SystemClock
+from dockyard_cli import (
+    HOST,
+    LocalPlatform,
+    PlatformEndpoints,
+    PlatformOptions,
+    ensure_platform,
+    http_addresses,
+    print_stderr,
+    temporary_platform,
+    with_admin_scheme,
+)
+from lab.load.closed_loop import LoadResults, check_coordination_allowed, open_http_clients, run_closed_loop
+from lab.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
+from lab.load.process_stats import read_tree_cpu_seconds
+from lab.load.seed import seed_platform
+from lab.load.tokens import sign_tokens
+from shop.audit.runner import AuditReport, audit_databases
+from shop.coordination_modes import CoordinationMode
+
+P_co = TypeVar("P_co", bound=PlatformEndpoints, covariant=True)
+
+# Unmeasured load that opens connections, fills pools and prepares statements.
+WARM_UP_SECONDS = 3.0
+SETTLE_TIMEOUT_SECONDS = 60.0
+POLL_INTERVAL_SECONDS = 0.02
+POSTGRES, REDIS, LOAD_GENERATOR = "postgres", "redis", "load"
+# Each service is killed once this share of the orders has ended: first payment, then the saga coordinator.
+KILL_SCHEDULE = ((0.3, "payment"), (0.6, "order"))
+
+
+class Runner(Generic[P_co]):
+    """An experiment's access to a running platform, with the tokens of its simulated users.
+
+    Attributes:
+        addresses: The host and HTTP port of each service.
+        order_addresses: The replicas of the order service over which `place_orders` spreads its clients.
+        admin_urls: The URL of each process's metrics. Empty for a deployment, whose processes are unknown.
+    """
+
+    def __init__(self, platform: P_co) -> None:
+        self.platform = platform
+        self.clock = SystemClock()
+        self.on_progress = print_stderr
+        self.tokens = sign_tokens(platform)
+        self.addresses = http_addresses(platform)
+        self.order_addresses = [self.addresses["order"]]
+        self.admin_urls: Mapping[str, str] = {}
+        if isinstance(platform, LocalPlatform):
+            self.order_addresses = [(HOST, replica.http_port) for replica in platform.replicas("order").values()]
+            self.admin_urls = {name: with_admin_scheme(item.admin_url) for name, item in platform.processes.items()}
+        self._run_id = IdGenerator(self.clock).new("lab")
+        self._prefix_counter = count()
+
+    def new_key_prefix(self) -> str:
+        """Return a unique prefix for the idempotency keys of one series of requests."""
+        return f"{self._run_id}-{next(self._prefix_counter)}"
+
+    async def seed(self) -> None:
+        """Create the load test's products and carriers."""
+        self.on_progress("loading 1,000 products and two carriers")
+        await seed_platform(self.addresses, self.clock, token=self.tokens.staff, run_id=self.new_key_prefix())
+
+    def generate_orders(
+        self,
+        coordination: str = CoordinationMode.ORCHESTRATED.value,
+        shares: Mapping[OrderFailureScenario, float] | None = None,
+        lines: OrderSize = OrderSize.ONE,
+        seed: int = 1,
+    ) -> Iterator[GeneratedOrder]:
+        """Return an endless series of orders. Series with the same arguments differ only in their idempotency keys.
+
+        `shares` gives the probability of each simulated failure. By default, all orders are valid.
+        """
+        tokens = self.tokens.customers
+        return iter(OrderGenerator(seed, shares or {}, lines, self.new_key_prefix(), coordination, tokens=tokens))
+
+    def take_for(self, seconds: float, orders: Iterator[GeneratedOrder]) -> Iterator[GeneratedOrder]:
+        """Return a series of orders that ends `seconds` from now."""
+        deadline = self.clock.monotonic() + seconds
+        return takewhile(lambda _: self.clock.monotonic() < deadline, orders)
+
+    async def place_orders(
+        self,
+        orders: Iterable[GeneratedOrder],
+        concurrency: int,
+        results: LoadResults | None = None,
+        *,
+        traced: bool = False,
+        timeout_seconds: float | None = None,
+    ) -> LoadResults:
+        """Place all orders over HTTP, `concurrency` at a time, and add each outcome to `results` when it is known."""
+        results = results or LoadResults()
+        with open_http_clients(self.order_addresses, concurrency, self.clock, traced=traced) as clients:
+            await run_closed_loop(clients, orders, self.clock, results, timeout_seconds=timeout_seconds)
+        return results
+
+    async def kill_services(self, results: LoadResults, order_count: int) -> list[str]:
+        """Kill two services while `order_count` orders end in `results`, and return their names.
+
+        Kills nothing in a deployment.
+        """
+        if not isinstance(self.platform, LocalPlatform):
+            return []
+        for share, service in KILL_SCHEDULE:
+            while results.count < share * order_count:
+                await self.clock.sleep(POLL_INTERVAL_SECONDS)
+            pid = self.platform.kill(service, signal.SIGKILL)
+            self.on_progress(f"killed the {service} service with SIGKILL (pid {pid}) after {results.count} orders")
+        return [service for _, service in KILL_SCHEDULE]
+
+    @cached_property
+    def pids(self) -> Mapping[str, int]:
+        """The ids of the processes that `dockyard up` has started, as of the first use."""
+        if not isinstance(self.platform, LocalPlatform):
+            return {}
+        pids = {name: self.platform.pid(name) for name in self.platform.processes}
+        for name in (POSTGRES, REDIS):
+            try:
+                pids[name] = self.platform.pid(name)
+            except NotFoundError:
+                self.on_progress(f"{name} is an external server, so its CPU usage is not measured")
+        return pids
+
+    def read_cpu_seconds(self) -> dict[str, float]:
+        """Return the CPU time so far of each process in `pids`, and of this process, the load generator."""
+        seconds = read_tree_cpu_seconds(self.pids.values())
+        return {name: seconds[pid] for name, pid in self.pids.items()} | {LOAD_GENERATOR: time.process_time()}
+
+    async def audit(self, settle_timeout_seconds: float = SETTLE_TIMEOUT_SECONDS) -> AuditReport:
+        """Audit the databases once no order is in flight, or after the timeout."""
+        self.on_progress("auditing the databases")
+        return await audit_databases(self.platform.database_urls, self.clock, settle_timeout_seconds, self.on_progress)
+
+
+LocalRunner = Runner[LocalPlatform]
+R = TypeVar("R", bound=LocalRunner)
+
+
+@contextmanager
+def start_runner(options: PlatformOptions, create: Callable[[LocalPlatform], R], *, keep: bool = False) -> Iterator[R]:
+    """Run a seeded temporary platform for the duration of a `with` block.
+
+    Args:
+        options: What to run.
+        create: `Runner` or a subclass.
+        keep: True to keep the platform's data and logs.
+    """
+    with temporary_platform(options, print_stderr, keep=keep) as platform:
+        runner = create(platform)
+        uvloop.run(runner.seed())
+        yield runner
+
+
+@contextmanager
+def attach_runner(home: Path, coordination: str, *, keep: bool = False) -> Iterator[Runner[PlatformEndpoints]]:
+    """Use the platform of `--home` or `--target`, without seeding it.
+
+    A local platform that is not running is started, and stops after the block unless `keep` is set.
+
+    Raises:
+        InvalidRequestError: If the platform does not accept orders in the coordination mode.
+    """
+    options = PlatformOptions.from_environ()
+    if coordination == CoordinationMode.NAIVE:
+        options = options.with_settings("order", allow_naive=True)
+    with ensure_platform(home, options, keep=keep) as platform:
+        runner = Runner(platform)
+        host, port = runner.addresses["order"]
+        uvloop.run(check_coordination_allowed(host, port, coordination, runner.tokens.staff, runner.clock))
+        yield runner
