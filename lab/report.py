@@ -4,14 +4,12 @@ import sys
 from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+from rich.console import RenderableType
 
 from dockyard_cli import EXIT_FAILED, HostEnvironmentError, print_result, print_stderr
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 PlotOption = Annotated[
     Path | None, typer.Option(dir_okay=False, help="Save a chart to this PNG file (needs matplotlib).")
@@ -38,7 +36,7 @@ class Reporter:
         except ModuleNotFoundError as error:
             raise HostEnvironmentError(f"--plot requires {error.name}: run `pip install matplotlib`") from None
 
-    def finish(self, result: Any, render: "Callable[[], RenderableType]", *, passed: bool = True) -> None:
+    def finish(self, result: Any, render: Callable[[], RenderableType], *, passed: bool = True) -> None:
         """Save the chart and print the result. Exit with code 1 unless the experiment passed."""
         if self._plotter is not None:
             self._plotter.save_chart(result, self._plot)

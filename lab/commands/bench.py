@@ -4,11 +4,16 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+import uvloop
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli import HomeOption, JsonOption
+from dockyard_cli import HomeOption, JsonOption, audit_database_urls
+from lab.load.concurrency_sweep import ConcurrencySweepPlan, ConcurrencySweepResult, run_sweep
 from lab.load.order_generator import OrderSize
+from lab.load.result_tables import render_result
+from lab.load.single_benchmark import BenchmarkPlan, BenchmarkResult, run_benchmark
 from lab.report import Reporter
+from lab.runner import POSTGRES, attach_runner
 from shop.coordination_modes import CoordinationMode
 
 CONCURRENCY_MAX = 1000
@@ -57,14 +62,6 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
     with code 2 if the platform was started without `--set order.allow_naive=true`.
     """
-    import uvloop
-
-    from dockyard_cli import audit_database_urls
-    from lab.load.concurrency_sweep import ConcurrencySweepPlan, ConcurrencySweepResult, run_sweep
-    from lab.load.result_tables import render_result
-    from lab.load.single_benchmark import BenchmarkPlan, BenchmarkResult, run_benchmark
-    from lab.runner import POSTGRES, attach_runner
-
     _reject_unused_options(context, sweep=sweep)
     reporter = Reporter(as_json, plot, "lab.load.plot")
     with attach_runner(home, coordination) as runner:

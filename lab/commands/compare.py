@@ -3,9 +3,14 @@
 from typing import Annotated
 
 import typer
+import uvloop
 
-from dockyard_cli import JsonOption
+from dockyard_cli import JsonOption, PlatformOptions
+from lab.compare.comparison import Comparison
+from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
+from lab.compare.result_table import render_comparison
 from lab.report import PlotOption, Reporter
+from lab.runner import Runner, start_runner
 
 ORDERS_MAX = 100_000
 
@@ -32,14 +37,6 @@ def compare(
 
     Exits with code 1 if any mode except naive leaves an order unfinished or fails the audit.
     """
-    import uvloop
-
-    from dockyard_cli import PlatformOptions
-    from lab.compare.comparison import Comparison
-    from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
-    from lab.compare.result_table import render_comparison
-    from lab.runner import Runner, start_runner
-
     plan = ComparisonPlan(parse_modes(coordination), orders, seed)
     reporter = Reporter(as_json, plot, "lab.compare.plot")
     with start_runner(PlatformOptions().with_settings("order", allow_naive=True), Runner, keep=keep) as runner:

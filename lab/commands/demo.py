@@ -1,20 +1,18 @@
 """The `dockyard demo` command, which runs the crash recovery demo and prints its summary."""
 
 from collections import Counter
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+import uvloop
+from rich.console import Console, Group, RenderableType
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from dockyard_cli import HomeOption, JsonOption
+from dockyard_cli import HomeOption, JsonOption, PlainTextLine, PlatformEndpoints, ResponsiveTable
+from lab.load.crash_recovery_demo import DemoResult, run_demo
 from lab.report import Reporter
+from lab.runner import Runner, attach_runner
 from shop.coordination_modes import CoordinationMode
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dockyard_cli import PlatformEndpoints
-    from lab.load.crash_recovery_demo import DemoResult
-    from lab.runner import Runner
 
 ORDERS_MAX = 100_000
 # Without a terminal there is no progress bar, so a progress line is printed after this many orders.
@@ -44,8 +42,6 @@ def demo(
     is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
     was started without `--set order.allow_naive=true`.
     """
-    from lab.runner import attach_runner
-
     with attach_runner(home, coordination, keep=keep) as runner:
         result = _run_with_progress_bar(runner, orders, coordination)
     summary = _summarise(result, orders)
@@ -53,13 +49,7 @@ def demo(
     Reporter(as_json).finish(summary, lambda: _render(result, summary), passed=not failed)
 
 
-def _run_with_progress_bar(runner: "Runner[PlatformEndpoints]", orders: int, coordination: str) -> "DemoResult":
-    import uvloop
-    from rich.console import Console
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
-
-    from lab.load.crash_recovery_demo import run_demo
-
+def _run_with_progress_bar(runner: Runner[PlatformEndpoints], orders: int, coordination: str) -> DemoResult:
     console = Console(stderr=True)
     columns = (TextColumn("orders finished"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
@@ -73,7 +63,7 @@ def _run_with_progress_bar(runner: "Runner[PlatformEndpoints]", orders: int, coo
         return uvloop.run(run_demo(runner, orders, coordination, show_progress))
 
 
-def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
+def _summarise(result: DemoResult, orders: int) -> dict[str, Any]:
     tally = result.results
     return {
         "coordination": result.coordination,
@@ -99,11 +89,7 @@ def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
     }
 
 
-def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine, ResponsiveTable
-
+def _render(result: DemoResult, summary: dict[str, Any]) -> RenderableType:
     outcomes = ResponsiveTable("outcome", "orders", title="Order outcomes")
     for outcome, count in summary["outcomes"].items():
         outcomes.add_row(outcome, str(count))
@@ -145,10 +131,8 @@ def _truncate(lines: list[str]) -> list[str]:
     return lines[:DISPLAY_LINES_MAX] + more
 
 
-def _violations_table(result: "DemoResult") -> "RenderableType":
+def _violations_table(result: DemoResult) -> RenderableType:
     """Build a table with the number of violations of each audit rule, and one example of each."""
-    from dockyard_cli import ResponsiveTable
-
     kinds = Counter((violation.guarantee, violation.rule, violation.coordination) for violation in result.violations)
     examples = {
         (violation.guarantee, violation.rule, violation.coordination): violation
@@ -163,7 +147,7 @@ def _violations_table(result: "DemoResult") -> "RenderableType":
     return table
 
 
-def _format_verdict(result: "DemoResult") -> str:
+def _format_verdict(result: DemoResult) -> str:
     if not result.report.counts:
         return "audit skipped because the target file lists no databases: run `dockyard audit` where they are reachable"
     if not result.violations:

@@ -1,18 +1,15 @@
 """The `dockyard drill` commands, which test the platform under failures and overload."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+from rich.console import Group, RenderableType
 
-from dockyard_cli import JsonOption, exit_codes_help
+from dockyard_cli import JsonOption, PlainTextLine, ResponsiveTable, exit_codes_help
+from lab.drill.registry import DRILLS
+from lab.drill.report import DrillReport, format_metric
 from lab.report import PlotOption, Reporter
 
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from lab.drill.report import DrillReport
-
-# The help texts are here so that listing the commands does not import the drills.
 SUMMARIES = {
     "overload": "Send orders at three times the platform's capacity.",
     "breaker": "Make the payment provider accept every request and never respond.",
@@ -55,8 +52,6 @@ def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
         plot: PlotOption = None,
         as_json: JsonOption = False,
     ) -> None:
-        from lab.drill.registry import DRILLS
-
         reporter, selected = Reporter(as_json, plot, "lab.drill.plot"), DRILLS[name]
         protected_run = selected.run(seconds, protected=True)
         control_run = selected.run(seconds, protected=False) if control and selected.comparison else None
@@ -64,12 +59,7 @@ def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
         reporter.finish(report, lambda: _render(report), passed=report.passed)
 
 
-def _render(report: "DrillReport") -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine, ResponsiveTable
-    from lab.drill.report import format_metric
-
+def _render(report: DrillReport) -> RenderableType:
     tables = []
     for kind, checks, colour in (("objective", report.objectives, "red"), ("budget", report.budgets, "yellow")):
         table = ResponsiveTable(kind, "measured", "target", "")

@@ -2,17 +2,16 @@
 
 from collections import Counter
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+from rich.console import Group, RenderableType
 
-from dockyard_cli import JsonOption, exit_codes_help, print_result, print_stderr
+from dockyard_cli import JsonOption, PlainTextLine, ResponsiveTable, exit_codes_help, print_result, print_stderr
 from lab.report import Reporter
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from lab.tour.stop import Stop, Verdict
+from lab.tour.lab import Lab
+from lab.tour.registry import STOPS
+from lab.tour.stop import Stop, Verdict, visit
 
 
 def register(app: typer.Typer) -> None:
@@ -29,8 +28,6 @@ def tour(
     Each stop runs on a temporary platform. It passes if its demonstration holds and its control, which lacks the
     pattern, fails. A stop that needs a program that is not installed is skipped.
     """
-    from lab.tour.registry import STOPS
-
     if unknown := [name for name in names or () if name not in STOPS]:
         raise typer.BadParameter(f"there is no stop {unknown[0]!r}: choose from {', '.join(STOPS)}")
     if not (names or run_all):
@@ -47,10 +44,7 @@ def tour(
     )
 
 
-def _visit(stops: "list[Stop]", as_json: bool) -> "list[Verdict]":
-    from lab.tour.lab import Lab
-    from lab.tour.stop import visit
-
+def _visit(stops: list[Stop], as_json: bool) -> list[Verdict]:
     lab, verdicts = Lab(print_stderr), []
     try:
         for number, stop in enumerate(stops, 1):
@@ -67,11 +61,7 @@ def _visit(stops: "list[Stop]", as_json: bool) -> "list[Verdict]":
     return verdicts
 
 
-def _render_list(stops: list[dict[str, str]]) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine, ResponsiveTable
-
+def _render_list(stops: list[dict[str, str]]) -> RenderableType:
     table = ResponsiveTable("stop", "demonstration")
     for stop in stops:
         table.add_row(stop["stop"], stop["demonstration"])
@@ -82,11 +72,7 @@ def _render_list(stops: list[dict[str, str]]) -> "RenderableType":
     return Group(table, "", *map(PlainTextLine, hints))
 
 
-def _render_stop(stop: "Stop", heading: str) -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine
-
+def _render_stop(stop: Stop, heading: str) -> RenderableType:
     facts = {
         "Code": ", ".join(stop.code),
         "Page": f"docs/{stop.page}",
@@ -97,11 +83,7 @@ def _render_stop(stop: "Stop", heading: str) -> "RenderableType":
     return Group(PlainTextLine(heading, "bold"), *map(PlainTextLine, lines))
 
 
-def _render_verdict(verdict: "Verdict") -> "RenderableType":
-    from rich.console import Group
-
-    from dockyard_cli import PlainTextLine, ResponsiveTable
-
+def _render_verdict(verdict: Verdict) -> RenderableType:
     tables: list[RenderableType] = []
     for run, observations in (("demonstration", verdict.demonstration), ("control", verdict.control)):
         table = ResponsiveTable(run, "observed", "expected", "")

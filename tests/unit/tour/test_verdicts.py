@@ -80,7 +80,7 @@ def test_the_command_continues_after_a_failed_stop_and_exits_with_1(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stops = {"first": build_stop([KEPT], [KEPT]), "second": build_stop([KEPT], [LOST])}
-    monkeypatch.setattr("lab.tour.registry.STOPS", stops)
+    monkeypatch.setattr("lab.commands.tour.STOPS", stops)
 
     with pytest.raises(SystemExit, match=r"^1$"):
         tour(run_all=True, as_json=True)
