@@ -2,8 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
-from itertools import islice
+from contextlib import asynccontextmanager, suppress
 
 import msgspec
 import pytest
@@ -15,7 +14,6 @@ from lab.load.closed_loop import (
     LoadResults,
     OrderTimeoutError,
     check_coordination_allowed,
-    open_http_clients,
     place_over_http,
     run_closed_loop,
 )
@@ -23,6 +21,7 @@ from lab.load.http_client import HttpConnection
 from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, OrderGenerator, OrderSize
 from shop.coordination_modes import CoordinationMode
 from tests.fakes.manual_clock import ManualClock
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HOST = "127.0.0.1"
 StubHttpResponse = tuple[int, dict[str, str]]
@@ -118,22 +117,24 @@ async def test_retries_are_limited_by_time_and_not_by_count(
                 await placing
 
 
-async def test_late_response_to_an_abandoned_order_is_not_taken_for_the_next_order() -> None:
-    clock, results, order_ids = ManualClock(), LoadResults(), iter(["ord_late", "ord_next"])
-    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=["token"])
+async def test_abandoned_request_closes_its_connection() -> None:
+    """Otherwise, the next order on that connection would receive the late response."""
+    closed = asyncio.Event()
 
-    def abandon_the_first(_: bytes) -> StubHttpResponse:
-        if (order_id := next(order_ids)) == "ord_late":
-            timeout.reschedule(0)
-        return 201, {"order_id": order_id, "status": "confirmed"}
+    async def never_respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readline()
+        timeout.reschedule(0)
+        with suppress(ConnectionError):
+            await reader.read()
+        writer.close()
+        closed.set()
 
-    async with stub_order_service(abandon_the_first) as port:
-        with open_http_clients([(HOST, port)], 1, clock) as (place,):
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(None) as timeout:
-                    await place(orders.next())
-            await run_closed_loop([place], islice(orders, 1), clock, results)
-    assert [result.order_id for result in results.finished] == ["ord_next"]
+    async with await asyncio.start_server(never_respond, HOST, 0) as server:
+        connection = HttpConnection(*server.sockets[0].getsockname())
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(None) as timeout:
+                await connection.send(b"GET / HTTP/1.1\r\n\r\n", WAIT_TIMEOUT_SECONDS)
+        await asyncio.wait_for(closed.wait(), WAIT_TIMEOUT_SECONDS)
 
 
 async def test_order_that_exceeds_the_timeout_counts_as_timed_out() -> None:
