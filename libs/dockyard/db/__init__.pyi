@@ -2,7 +2,6 @@ from .backlog_monitor import BacklogMonitor as BacklogMonitor
 from .batch_sql import RowLockingQuery as RowLockingQuery
 from .batch_sql import bigint_arrays as bigint_arrays
 from .batch_sql import boolean_arrays as boolean_arrays
-from .batch_sql import bytea_arrays as bytea_arrays
 from .batch_sql import integer_arrays as integer_arrays
 from .batch_sql import text_arrays as text_arrays
 from .batch_sql import timestamp_arrays as timestamp_arrays

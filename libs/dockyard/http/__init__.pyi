@@ -1,5 +1,4 @@
 from .app import IdempotencyKey as IdempotencyKey
-from .app import fingerprint as fingerprint
 from .app import idempotency_key as idempotency_key
 from .app import parse_prefer_wait as parse_prefer_wait
 from .json_bodies import PageToken as PageToken

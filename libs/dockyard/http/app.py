@@ -1,6 +1,5 @@
 """The FastAPI application that every service shares: tracing, metrics, problem details and idempotency keys."""
 
-import hashlib
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -8,13 +7,11 @@ from contextlib import nullcontext
 from functools import lru_cache
 from typing import Annotated, Any
 
-import msgspec
 from anyio import BrokenResourceError
 from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response, Security
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
 from opentelemetry import trace
-from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
@@ -324,12 +321,3 @@ def parse_prefer_wait(prefer: str) -> float:
     """Return the `wait` seconds of a `Prefer` header (RFC 7240 §4.3), capped at 60, or 0 if there are none."""
     match = _PREFER_WAIT.search(prefer)
     return min(float(match.group(1)), WAIT_SECONDS_MAX) if match else 0.0
-
-
-def fingerprint(method: str, path: str, body: BaseModel) -> bytes:
-    """Hash a request, to tell a retry from a different request under the same idempotency key.
-
-    The hash covers the validated body, so whitespace, key order and spelled-out defaults do not change it.
-    """
-    canonical = msgspec.json.encode(body.model_dump(mode="json", exclude_defaults=True), order="sorted")
-    return hashlib.sha256(b"\0".join((method.encode(), path.encode(), canonical))).digest()

@@ -11,7 +11,6 @@ from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import AuditTrail, read_trail
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from dockyard.participant.coordinators import Coordinator, CoordinatorDirectory
 from dockyard.participant.hold_resolution import HoldResolution
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.participant.prepared_transactions import gid_prefix
@@ -49,10 +48,6 @@ class ParticipantRuntime:
     def add_action(self, registered: "RegisteredAction[Any, Any]") -> None:
         """Make an action available under its name."""
         self._actions[registered.action.name] = registered
-
-    def add_coordinator(self, name: str, coordinator: Coordinator) -> None:
-        """Ask `coordinator` about the transactions of `name`, instead of the peer with that name."""
-        self.context.get(CoordinatorDirectory).add(name, coordinator)
 
     def get_action(self, name: str) -> Action[Any, Any]:
         """Return the contract of an action. Raises `InvalidRequestError` if the service does not implement it."""

@@ -25,6 +25,7 @@ from dockyard.participant import ExternalActionHandler, ManualActionRequiredErro
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
 from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
@@ -424,7 +425,7 @@ async def test_an_expired_hold_is_resolved_through_the_coordinator(
         await visas.send(DO, mode)
     await visas.running.rows("UPDATE holds SET expires_at = now() - interval '1 s'")
     runtime = visas.running.context.get(ParticipantRuntime)
-    runtime.add_coordinator("trips", FixedCoordinator(outcome))
+    runtime.context.get(CoordinatorDirectory).add("trips", FixedCoordinator(outcome))
     assert await runtime.holds.create_resolver("trips", mode).poll() == 1
     assert (visas.consulate.statuses, await visas.leftovers()) == ({status: 1}, [])
 
@@ -433,7 +434,7 @@ async def test_a_purged_action_is_compensated_once_and_an_unfinished_one_is_not_
     ended, unfinished = old_ids(2)
     await visas.send(trip=ended)
     await visas.lose_response(trip=unfinished)
-    visas.running.context.get(ParticipantRuntime).add_coordinator("trips", EndedExcept())
+    visas.running.context.get(CoordinatorDirectory).add("trips", EndedExcept())
 
     async def purge() -> None:
         await age(visas.running)

@@ -6,6 +6,7 @@ import pytest
 
 from dockyard import ExecutionMode
 from dockyard.participant.barrier import Operation
+from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.participant.two_phase import TwoPhaseResource
@@ -38,7 +39,7 @@ class FixedCoordinator:
 async def poll(hotels: RunningService, mode: ExecutionMode, outcome: TransactionOutcome) -> list[str]:
     """Resolve the expired holds of the coordinator `trips`, and return the ids that it was asked about."""
     coordinator, runtime = FixedCoordinator(outcome), hotels.context.get(ParticipantRuntime)
-    runtime.add_coordinator("trips", coordinator)
+    runtime.context.get(CoordinatorDirectory).add("trips", coordinator)
     await runtime.holds.create_resolver("trips", mode).poll()
     return coordinator.requested_ids
 

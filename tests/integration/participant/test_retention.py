@@ -9,6 +9,7 @@ import pytest
 from dockyard import ExecutionMode, UnavailableError
 from dockyard.db.purge import BATCH_SIZE_MAX
 from dockyard.participant.barrier import Operation
+from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.retention import KeyPurge, TransactionPurge, start_key_purge, start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.transaction_outcome import TransactionOutcome
@@ -54,7 +55,7 @@ async def age(hotels: RunningService, days: float = RETENTION_DAYS + 1) -> None:
 
 
 async def purge(hotels: RunningService, *open_ids: str) -> int:
-    hotels.context.get(ParticipantRuntime).add_coordinator("trips", EndedExcept(*open_ids))
+    hotels.context.get(CoordinatorDirectory).add("trips", EndedExcept(*open_ids))
     return await hotels.context.get(start_transaction_purge).run_once()
 
 
@@ -168,7 +169,7 @@ async def backlog(hotels: RunningService) -> list[str]:
 
 
 async def test_interrupted_purge_is_completed_by_the_next_run(hotels: RunningService, backlog: list[str]) -> None:
-    hotels.context.get(ParticipantRuntime).add_coordinator("trips", EndedExcept())
+    hotels.context.get(CoordinatorDirectory).add("trips", EndedExcept())
     steps = TransactionPurge(hotels.context).steps()
     assert await anext(steps) == BATCH_SIZE_MAX
     await steps.aclose()

@@ -3,10 +3,9 @@ from contextlib import suppress
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pydantic import BaseModel
 
 from dockyard.errors import InvalidRequestError
-from dockyard.http.app import fingerprint, parse_prefer_wait
+from dockyard.http.app import parse_prefer_wait
 from dockyard.http.page_tokens import decode_page_token, encode_page_token
 
 VISIBLE_ASCII = st.characters(min_codepoint=ord("!"), max_codepoint=ord("~"))
@@ -74,21 +73,3 @@ def test_page_token_uses_a_custom_key_validator() -> None:
 def test_arbitrary_page_token_raises_only_invalid_request(token: str) -> None:
     with suppress(InvalidRequestError):
         decode_page_token(token)
-
-
-class SampleRequestBody(BaseModel):
-    sku: str
-    quantity: int = 1
-
-
-def test_fingerprint_matches_only_equivalent_requests() -> None:
-    lamp = SampleRequestBody(sku="lamp")
-    first = fingerprint("POST", "/v1/orders", lamp)
-    assert first == fingerprint("POST", "/v1/orders", SampleRequestBody(quantity=1, sku="lamp"))
-    others = {
-        fingerprint("PUT", "/v1/orders", lamp),
-        fingerprint("POST", "/v1/order", lamp),
-        fingerprint("POST", "/v1/orders", SampleRequestBody(sku="rope")),
-        fingerprint("POST", "/v1/orders", SampleRequestBody(sku="lamp", quantity=2)),
-    }
-    assert first not in others and len(others) == 4 and len(first) == 32
