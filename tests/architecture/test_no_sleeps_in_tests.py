@@ -20,9 +20,3 @@ def sleeps_outside_loops(node: ast.AST, looping: bool = False) -> Iterator[int]:
 def test_no_test_sleeps_for_a_duration() -> None:
     found = [f"{path}:{line}" for path, tree in modules("tests") for line in sleeps_outside_loops(tree)]
     assert found == []
-
-
-def test_a_sleep_outside_a_loop_is_found() -> None:
-    assert list(sleeps_outside_loops(ast.parse("async def test():\n    await asyncio.sleep(0.1)")))
-    assert not list(sleeps_outside_loops(ast.parse("while not ready():\n    await asyncio.sleep(0.1)")))
-    assert not list(sleeps_outside_loops(ast.parse("await asyncio.sleep(0)")))

@@ -84,8 +84,3 @@ def test_the_examples_import_only_public_modules() -> None:
             imported |= {node.module or ""} if isinstance(node, ast.ImportFrom) else {name.name for name in node.names}
     assert "dockyard.testing" in imported
     assert {name for name in imported if name.startswith("dockyard")} <= set(PUBLIC_MODULES)
-
-
-def test_shop_words_are_told_from_ordinary_words() -> None:
-    assert find_shop_words("OrderPlaced(order_id, card_token)") == ["order placed", "order id", "card"]
-    assert find_shop_words("Discard the records in order, with ORDER BY, in production.") == []

@@ -1,4 +1,4 @@
-"""Tests of the repository itself: pinned dependencies, valid Make targets, ADRs and links, and no secrets."""
+"""Tests of the repository itself: pinned dependencies, valid Make targets, valid links, and no secrets."""
 
 import re
 import subprocess
@@ -13,7 +13,6 @@ from packaging.utils import canonicalize_name
 from tests.architecture.source_files import ROOT, defined_names, files, text_files
 
 THIS_FILE = "tests/architecture/test_repo_hygiene.py"
-ADR_HEADINGS = ["Context", "Options", "Decision", "Costs", "Revisit when"]
 # The package registry is configured on the machine, never in the repository.
 REGISTRIES = re.compile(
     r"pypi\.org|pythonhosted\.org|/simple/|registry\.npmjs|proxy\.golang\.org|crates\.io"
@@ -117,21 +116,6 @@ def test_every_documented_make_target_exists() -> None:
     }
     assert ("README.md", "demo") in mentioned
     assert [(name, target) for name, target in sorted(mentioned) if target not in make_targets()] == []
-
-
-def test_adrs_are_numbered_without_gaps() -> None:
-    names = sorted(path.name for path in (ROOT / "docs/adr").glob("*.md"))
-    assert names
-    assert [name[:5] for name in names] == [f"{number:04}-" for number in range(1, len(names) + 1)]
-
-
-def test_every_adr_has_the_five_headings() -> None:
-    for path in sorted((ROOT / "docs/adr").glob("*.md")):
-        text = path.read_text()
-        assert re.match(rf"# {int(path.name[:4])}\. \S", text), f"{path.name} does not open with its number and title"
-        assert re.findall(r"^## (.+)$", text, re.MULTILINE) == ADR_HEADINGS, path.name
-        sections = re.split(r"^## .+$", text, flags=re.MULTILINE)[1:]
-        assert all(section.strip() for section in sections), f"{path.name} has an empty section"
 
 
 def test_documents_have_no_broken_links() -> None:

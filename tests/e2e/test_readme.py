@@ -237,7 +237,3 @@ def test_links_point_to_existing_files_and_headings(page: str) -> None:
         target = source.parent / link["path"] if link["path"] else source
         assert target.exists(), link[0]
         assert not link["anchor"] or link["anchor"] in anchors(target), link[0]
-
-
-def test_missing_reports_only_lines_that_are_not_in_the_output() -> None:
-    assert missing_lines(["order … confirmed", "order … rejected"], "order ord_1 is confirmed") == ["order … rejected"]

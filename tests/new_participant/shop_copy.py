@@ -24,10 +24,6 @@ class ShopCopy:
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(path, target)
 
-    def read_files(self) -> dict[str, bytes]:
-        paths = (path for path in self.root.rglob("*") if path.is_file() and "__pycache__" not in path.parts)
-        return {str(path.relative_to(self.root)): path.read_bytes() for path in paths}
-
     def run(self, script: str) -> str:
         """Run a shell script, and return its output. Fails the test if a command fails."""
         environ = {name: value for name, value in os.environ.items() if name != "DOCKYARD_SYSTEM"} | {

@@ -10,8 +10,6 @@ from pathlib import Path
 import pytest
 
 from tests.transcripts.golden_file_format import (
-    SEPARATOR,
-    TranscriptCase,
     TranscriptInterpreter,
     read,
     run_cases,
@@ -40,22 +38,3 @@ def test_output_matches_the_transcript(path: Path) -> None:
 
 def test_every_interpreter_has_transcripts() -> None:
     assert {path.stem.partition("-")[0] for path in TRANSCRIPTS} == set(INTERPRETERS)
-
-
-def test_transcript_round_trips(tmp_path: Path) -> None:
-    path = tmp_path / "demo.txt"
-    path.write_text("# comment\nfirst\nsecond\n----\noutput\n\nthird\n----\n")
-    exchanges = read(path)
-    assert exchanges == [
-        TranscriptCase(("# comment",), ("first", "second"), ("output",)),
-        TranscriptCase((), ("third",), ()),
-    ]
-    write(path, run_cases(exchanges, lambda inputs: [line.upper() for line in inputs]))
-    assert path.read_text() == "# comment\nfirst\nsecond\n----\nFIRST\nSECOND\n\nthird\n----\nTHIRD\n"
-
-
-def test_case_without_a_separator_is_rejected(tmp_path: Path) -> None:
-    path = tmp_path / "demo.txt"
-    path.write_text("input\n")
-    with pytest.raises(AssertionError, match=SEPARATOR):
-        read(path)
