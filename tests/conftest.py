@@ -7,7 +7,7 @@ import shutil
 import socket
 import ssl
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -30,7 +30,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
-from tests import forked_platform, process_logs, tracing
+from tests import forked_platform, process_logs, skip_reasons, tracing
 from tests.postgres_servers import running_postgres, server_directory
 from tests.server_processes import start_redis, stop_redis
 from tests.shop_system import SHOP
@@ -124,26 +124,6 @@ SUMMARY_SECTIONS = {
 }
 
 
-# A skipped test checks nothing, so a test may skip only for one of these reasons. Details may follow after a colon.
-ALLOWED_SKIP_REASONS = frozenset(
-    {
-        "cannot mount a tmpfs",
-        "Chromium is not installed",
-        "conda is not installed",
-        "etcd is not installed",
-        "Go is not installed",
-        "no Docker engine",
-        "npm is not installed",
-        "PgBouncer is not installed",
-        "Prometheus is not installed",
-        "requires Linux",
-        "requires root",
-        "the client generator is not installed",
-        "the PostgreSQL server is external",
-    }
-)
-
-
 # The slowest tests run first, so that the workers finish at about the same time. The rest keep their order.
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
@@ -161,6 +141,7 @@ LONGEST_FIRST = (
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(process_logs)
+    config.pluginmanager.register(skip_reasons)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -179,21 +160,6 @@ def pytest_xdist_auto_num_workers() -> int:
     Tests that start processes wait almost half of the time.
     """
     return min((os.cpu_count() or 1) + 2, PROCESSES_MAX)
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Fail a test that is skipped for a reason that is not in `ALLOWED_SKIP_REASONS`."""
-    report = yield
-    # The `*_checks.py` files belong to Make targets that need other programs, and skip without them.
-    if report.skipped and isinstance(report.longrepr, tuple) and not item.path.name.endswith("_checks.py"):
-        reason = report.longrepr[2].removeprefix("Skipped: ")
-        if reason.partition(":")[0] not in ALLOWED_SKIP_REASONS:
-            report.outcome = "failed"
-            report.longrepr = f"{item.nodeid} was skipped for a reason that is not in ALLOWED_SKIP_REASONS: {reason}"
-    return report
 
 
 @pytest.fixture(autouse=True)

@@ -1,7 +1,6 @@
 """Tests of the repository itself: pinned dependencies, valid Make targets, valid links, and no secrets."""
 
 import re
-import subprocess
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,6 +10,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests.architecture.source_files import ROOT, defined_names, files, text_files
+from tests.checks.stages import STAGES
 
 THIS_FILE = "tests/architecture/test_repo_hygiene.py"
 # The package registry is configured on the machine, never in the repository.
@@ -102,9 +102,14 @@ def test_production_runs_the_versions_that_were_tested(file: str) -> None:
     assert {name: dev.get(name) for name in installed} == installed
 
 
-def test_make_without_arguments_lists_every_target() -> None:
-    listed = subprocess.run(["make", "--no-print-directory"], cwd=ROOT, capture_output=True, text=True, check=True)
-    assert set(re.findall(r"^  make ([a-z0-9-]+) ", listed.stdout, re.MULTILINE)) == make_targets()
+def test_every_documented_stage_exists() -> None:
+    mentioned = {
+        name
+        for _, text in markdown_pages()
+        for names in re.findall(r'STAGES=("[a-z -]+"|[a-z-]+)', text)
+        for name in names.strip('"').split()
+    }
+    assert mentioned and mentioned <= STAGES.keys()
 
 
 def test_every_documented_make_target_exists() -> None:

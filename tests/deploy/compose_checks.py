@@ -143,7 +143,7 @@ def test_a_cart_in_cassandra_is_ordered_while_a_node_is_down(docker: DockerCli) 
     )
     (image,) = {name for name in images.split() if "cassandra" in name}
     if not docker.run("images", "--quiet", image):
-        pytest.skip(f"run `docker pull {image}` first")
+        pytest.skip(f"the Cassandra image is missing: run `docker pull {image}` first")
     with compose_project(docker, "dockyard-cassandra", (82, 92), COMPOSE_FILE=files) as project:
         project.compose("kill", "cassandra-2")
         order_a_cart(project)

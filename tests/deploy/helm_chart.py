@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-NO_HELM = "the chart's checks need Helm, or micromamba to install it"
+NO_HELM = "Helm is not installed: install it, or micromamba"
 DEVELOPMENT = {"image": {"tag": "local"}, "development": {"enabled": True}}
 PRODUCTION = {"image": {"tag": "0.1.0"}, "auth": {"issuer": "https://login.example.com"}}
 

@@ -53,11 +53,11 @@ FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).r
 @pytest.fixture(scope="module")
 def docker() -> DockerCli:
     if missing := find_missing_for_node():
-        pytest.skip(f"a local node needs {', '.join(missing)}; or set DOCKYARD_KUBE_CONTEXT to use another cluster")
+        pytest.skip(f"cannot start a Kubernetes node: it needs {', '.join(missing)}; or set DOCKYARD_KUBE_CONTEXT")
     try:
         client = DockerCli.find()
     except DockerUnavailableError as error:
-        pytest.skip(str(error))
+        pytest.skip(f"no Docker engine: {error}")
     client.build(VERSION)
     return client
 

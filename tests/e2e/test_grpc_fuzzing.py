@@ -23,6 +23,7 @@ from shop.shipping.v1 import shipping_pb2
 from tests.e2e.platform_client import full_access_headers
 from tests.e2e.random_protobuf_messages import GARBAGE, random_message
 
+SEED = os.environ.get("DOCKYARD_SEED", "0")
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_TIMEOUT_SECONDS = 30.0
 CONTRACTS = {
@@ -74,7 +75,7 @@ def initial_log_sizes(fuzz_platform: LocalPlatform) -> dict[str, int]:
 @pytest.mark.usefixtures("initial_log_sizes")
 @pytest.mark.parametrize(("service", "method"), list(methods()))
 def test_fuzzed_requests_never_cause_internal_errors(service: str, method: str, fuzz_platform: LocalPlatform) -> None:
-    rng = Random(method)  # noqa: S311
+    rng = Random(f"{SEED} {method}")  # noqa: S311
     name, _, method_name = method.partition("/")
     request_type = next(
         contract.DESCRIPTOR.services_by_name[name.rpartition(".")[2]].methods_by_name[method_name].input_type
@@ -101,7 +102,7 @@ def test_fuzzed_action_requests_never_cause_internal_errors(
     action: Action[Any, Any], fuzz_platform: LocalPlatform
 ) -> None:
     """Send random requests in valid commands, because a random command never gets as far as an action."""
-    rng, descriptor = Random(action.name), action.request_codec.type.DESCRIPTOR  # noqa: S311
+    rng, descriptor = Random(f"{SEED} {action.name}"), action.request_codec.type.DESCRIPTOR  # noqa: S311
     requests = [*GARBAGE, b"", *(random_message(descriptor, rng).SerializeToString() for _ in range(CALLS))]
     commands = [
         participant_pb2.Command(

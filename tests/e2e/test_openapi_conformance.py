@@ -11,11 +11,11 @@ from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
 from tests.e2e.platform_client import full_access_headers
 
-# The number of random requests per operation, which `make fuzz` sets. By default only the coverage phase runs, which
-# tests the boundary values of each schema.
+# The number of random requests per operation, which the stage `fuzz` sets. By default only the coverage phase runs,
+# which tests the boundary values of each schema.
 EXAMPLES = int(os.environ.get("DOCKYARD_FUZZ_EXAMPLES", "0"))
 GENERATION_OPTIONS = [f"--max-examples={EXAMPLES}"] if EXAMPLES else ["--phases=coverage"]
-SEED = os.environ.get("DOCKYARD_FUZZ_SEED", "1")
+SEED = os.environ.get("DOCKYARD_SEED", "0")
 CHECKS = ["--checks=all", "--exclude-checks=positive_data_acceptance"]
 HOOKS = Path(__file__).with_name("schemathesis_hooks.py")
 

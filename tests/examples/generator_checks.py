@@ -1,11 +1,10 @@
-"""Checks of a generated project, made from the installed wheel as a user would. `make test-example` runs them."""
+"""Checks of a generated project, made from the installed wheel as a user would. The stage `examples` runs them."""
 
 import json
 import os
 import re
 import subprocess
 import tempfile
-import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,9 +12,9 @@ import pytest
 import yaml
 
 from tests.architecture.source_files import ROOT
+from tests.examples.user_shell import FEW_CRASHES, WHEEL_VENV
 from tests.waiting import eventually
 
-VENV = Path(os.environ["DOCKYARD_EXAMPLE_VENV"])
 HOW_TO = (ROOT / "docs/how-to/add-a-service.md").read_text()
 DOCUMENTED_ADDRESS = "127.0.0.1:8201"
 
@@ -30,6 +29,7 @@ class Project:
         ignored = ("PYTHON", "PYTEST", "MAKE", "MFLAGS", "ARGS", "DOCKYARD", "VIRTUAL_ENV")
         self.environ = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
         self.environ |= {"DOCKYARD_HOME": str(parent / "home"), "PIP_COMPILE": "false"}
+        self.environ["PYTEST_ADDOPTS"] = f"-k '{FEW_CRASHES}'"
 
     def run(self, command: str) -> str:
         # As the README says: if the default port is busy, use the address that `make up` has printed.
@@ -69,18 +69,9 @@ def project() -> Iterator[Project]:
         # Under root, PostgreSQL runs as another user, which needs permission to traverse this directory.
         Path(directory).chmod(0o711)
         project = Project(Path(directory))
-        project.run(f"{VENV}/bin/dockyard new project .")
+        project.run(f"{WHEEL_VENV}/bin/dockyard new project .")
         yield project
-        project.run(f"{VENV}/bin/dockyard down")
-
-
-def test_the_vendored_wheel_has_the_files_of_the_built_one(project: Project) -> None:
-    def read(path: Path) -> dict[str, bytes]:
-        with zipfile.ZipFile(path) as wheel:
-            return {name: wheel.read(name) for name in wheel.namelist() if not name.endswith(("/RECORD", "/WHEEL"))}
-
-    (vendored,) = project.directory.glob("vendor/*.whl")
-    assert read(vendored) == read(ROOT / "dist" / vendored.name)
+        project.run(f"{WHEEL_VENV}/bin/dockyard down")
 
 
 def test_a_user_runs_the_project_and_adds_services(project: Project) -> None:
@@ -96,7 +87,7 @@ def follow_the_readme(project: Project) -> None:
     ((start, request),) = read_commands(readme)
     project.run(start)
     assert [re.sub(r"booking_\w+", "booking_…", project.run(request))] == read_blocks(readme, "text")
-    assert re.search(r"^=+ \d+ passed in ", project.run("make check test"), re.MULTILINE)
+    assert re.search(r"^=+ \d+ passed, \d+ deselected in ", project.run("make check test"), re.MULTILINE)
 
 
 def add_a_participant(project: Project) -> None:
@@ -150,5 +141,5 @@ def upgrade_the_framework(project: Project) -> None:
     """Damage the installed framework, to see that an upgrade replaces it although the version number is the same."""
     (module,) = project.directory.glob(".venv/lib/*/site-packages/dockyard/errors.py")
     module.unlink()
-    project.run(f"{VENV}/bin/dockyard vendor && make install")
+    project.run(f"{WHEEL_VENV}/bin/dockyard vendor && make install")
     assert module.exists()

@@ -7,8 +7,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.architecture.source_files import ROOT
 from tests.postgres_servers import server_directory
 
+# `make wheel-environment` creates this environment, which has only the framework's wheel and its dependencies.
+WHEEL_VENV = ROOT / ".venv/example"
+# A pytest `-k` expression for the tests of another project. The shop's sweep covers every crash point of the framework,
+# so a few are enough there.
+FEW_CRASHES = "not (test_crash or survives_a_crash) or Decided or after-commit"
 COMMAND_TIMEOUT_SECONDS = 1800
 INTERNAL_PREFIXES = ("PYTHON", "PYTEST", "DOCKYARD_", "VIRTUAL_ENV")
 

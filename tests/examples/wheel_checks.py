@@ -1,37 +1,37 @@
-"""Checks of examples/travel in an environment that has only the framework's wheel. `make test-example` creates it."""
+"""A smoke test of the framework's wheel: it generates a project, whose saga then runs and survives a crash."""
 
-import os
 import re
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.conftest import private_port_offset
-from tests.examples.travel_copy import copy_travel
-from tests.examples.user_shell import UserShell, user_shell
-
-VENV = Path(os.environ["DOCKYARD_EXAMPLE_VENV"])
+from tests.architecture.source_files import ROOT
+from tests.examples.user_shell import WHEEL_VENV, UserShell, user_shell
 
 
-@pytest.fixture
-def shell() -> Iterator[UserShell]:
+@pytest.fixture(scope="module")
+def project() -> Iterator[UserShell]:
     with user_shell() as shell:
-        shell.run(f"cd {copy_travel(shell.directory)}; PATH={VENV / 'bin'}:$PATH")
+        shell.run(f"PATH={WHEEL_VENV / 'bin'}:$PATH; dockyard new project my-system; cd my-system")
         yield shell
 
 
-def test_the_environment_has_the_wheel_but_not_the_shop(shell: UserShell) -> None:
-    assert shell.run("python -c 'import dockyard; print(dockyard.__file__)'").startswith(str(VENV))
-    shell.run("if python -c 'import shop'; then false; fi")
+def test_the_environment_has_the_wheel_but_not_the_shop(project: UserShell) -> None:
+    assert project.run("python -c 'import dockyard; print(dockyard.__file__)'").startswith(str(WHEEL_VENV))
+    project.run("if python -c 'import shop' || python -c 'import lab'; then false; fi")
 
 
-def test_the_example_starts_with_its_own_migrations(shell: UserShell) -> None:
-    output = shell.run(f"dockyard up --detach --port-offset {private_port_offset()}")
-    assert all(service in output for service in ("trips", "hotels", "flights"))
+def test_the_vendored_wheel_has_the_files_of_the_built_one(project: UserShell) -> None:
+    def read(path: Path) -> dict[str, bytes]:
+        with zipfile.ZipFile(path) as wheel:
+            return {name: wheel.read(name) for name in wheel.namelist() if not name.endswith(("/RECORD", "/WHEEL"))}
+
+    (vendored,) = project.directory.glob("vendor/*.whl")
+    assert read(vendored) == read(ROOT / "dist" / vendored.name)
 
 
-def test_the_example_passes_its_tests(shell: UserShell) -> None:
-    output = shell.run("pytest --quiet")
-    print(output)
-    assert re.search(r"^\d+ passed in ", output, re.MULTILINE)
+def test_the_generated_project_books_rejects_and_recovers(project: UserShell) -> None:
+    output = project.run("pytest --quiet -k 'confirmed_or_rejected or migrations or after-write:PivotDecided'")
+    assert re.search(r"^\d+ passed, \d+ deselected in ", output, re.MULTILINE)

@@ -1,7 +1,7 @@
 """Mutation test runner (`make mutants`): apply each mutant in turn and check that one of its tests fails.
 
-Exits with 0 if all mutants were caught, 1 if some were not, and 2 if a mutant is stale or the tests fail on the
-unmutated code.
+Only the tests that CI runs count. Exits with 0 if all mutants were caught, 1 if some were not, and 2 if a mutant is
+stale or the tests fail on the unmutated code.
 """
 
 import argparse
@@ -17,7 +17,7 @@ from dockyard.runtime.clock import SystemClock
 from tests.architecture.source_files import ROOT
 from tests.mutants.all_mutants import MUTANTS
 from tests.mutants.mutant import Mutant, StaleMutantError
-from tests.mutants.worktrees import MutationWorktree, create_worktrees
+from tests.mutants.worktrees import MutationWorktree, create_worktrees, list_ci_tests
 from tests.postgres_servers import running_postgres
 
 CAUGHT, SURVIVED, HUNG, ERRORED = "caught", "SURVIVED", "HUNG", "ERROR"
@@ -43,6 +43,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("only", nargs="*", help="run only mutants whose name or path contains one of these terms")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of mutants to run in parallel")
     parser.add_argument("--json", action="store_true", help="print only one JSON object per mutant")
+    parser.add_argument("--check", action="store_true", help="only check that no mutant is stale")
     options = parser.parse_args(arguments)
     mutants = [
         mutant
@@ -52,11 +53,15 @@ def main(arguments: Sequence[str]) -> int:
     if not mutants:
         parser.error(f"no mutant's name or path contains {' or '.join(options.only)}")
     try:
+        ci_tests = list_ci_tests({test.partition("::")[0] for mutant in mutants for test in mutant.tests})
         for mutant in mutants:
-            mutant.check(ROOT)
+            mutant.check(ROOT, ci_tests)
     except StaleMutantError as error:
         sys.stderr.write(f"{error}\n")
         return 2
+    if options.check:
+        print(f"{len(mutants)} mutants fit the source and name tests that CI runs")
+        return 0
     with running_postgres() as url, create_worktrees(url, min(options.jobs, len(mutants))) as worktrees:
         if not _passes_unmutated(worktrees[0], mutants):
             return 2

@@ -1,12 +1,13 @@
 """Definition of a mutant: a source edit that introduces a bug, and the tests that must detect it."""
 
 import ast
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 
 class StaleMutantError(ValueError):
-    """Error raised when a mutation test's text replacement no longer fits the source code."""
+    """Error raised when a mutation test's text replacement or test no longer fits the source code."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +45,9 @@ class Mutant:
             raise StaleMutantError(f"mutant {self.name!r} causes a syntax error in {self.path}: {error}") from error
         return mutated
 
-    def check(self, root: Path) -> None:
-        """Raise `StaleMutantError` if the mutant's text replacement no longer fits the source tree at `root`."""
+    def check(self, root: Path, ci_tests: Collection[str]) -> None:
+        """Raise `StaleMutantError` unless the mutant fits the source tree at `root`, and CI runs each of its tests."""
         self.apply((root / self.path).read_text(encoding="utf-8"))
+        for test in self.tests:
+            if not any(found == test or found.startswith((f"{test}::", f"{test}[")) for found in ci_tests):
+                raise StaleMutantError(f"mutant {self.name!r} names {test}, which CI does not run; name another test")

@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from importlib.util import cache_from_source
@@ -24,6 +24,14 @@ from tests.server_processes import start_redis, stop_redis
 # `tests/waiting.py` fails. The baseline runs the tests of all mutants, which takes a few minutes.
 MUTANT_TIMEOUT_SECONDS, BASELINE_TIMEOUT_SECONDS = 90.0, 1200.0
 OUTPUT_LENGTH_MAX = 4000
+# Runs only tests that CI also runs, so that CI would catch each mutant.
+PYTEST = (sys.executable, "-m", "pytest", "-qm", "not sweep", "--no-header", "-p", "no:cacheprovider", "-p", "no:xdist")
+
+
+def list_ci_tests(files: Iterable[str]) -> list[str]:
+    """Return the ids of the tests in these files that CI runs."""
+    collected = [file for file in sorted(files) if Path(file).match("test_*.py") and (ROOT / file).exists()]
+    return subprocess.check_output([*PYTEST, "--collect-only", *collected], cwd=ROOT, text=True).splitlines()
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,10 +78,9 @@ class MutationWorktree:
         return self._run(["-x", *tests], MUTANT_TIMEOUT_SECONDS)
 
     def _run(self, arguments: Sequence[str], timeout_seconds: float) -> PytestResult:
-        command = [sys.executable, "-m", "pytest", "-q", "--no-header", "-p", "no:cacheprovider", "-p", "no:xdist"]
         try:
             result = subprocess.run(
-                [*command, *arguments],
+                [*PYTEST, *arguments],
                 cwd=self.root,
                 env=dict(self.environ),
                 stdout=subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""Thousands of small saga fault simulations, each with its own seed. Run them with `make simulate`.
+"""Thousands of small saga fault simulations, each with its own seed. The stage `simulate` runs them.
 
 `DOCKYARD_SEEDS` is the number of seeds and `DOCKYARD_SEED` is the first one. Use them to reproduce a failure.
 """
@@ -24,5 +24,6 @@ async def test_every_saga_completes_or_is_fully_compensated(first_seed: int) -> 
             await simulation.run()
             await check_invariants(simulation)
         except BaseException as error:
-            error.add_note(f"{profile_name}: reproduce with `DOCKYARD_SEED={seed} DOCKYARD_SEEDS=1 make simulate`")
+            command = f"DOCKYARD_SEEDS=1 make check-all STAGES=simulate ARGS=--seed={seed}"
+            error.add_note(f"{profile_name}: reproduce with `{command}`")
             raise

@@ -109,7 +109,7 @@ class Keycloak:
 @pytest.fixture
 def keycloak(tmp_path: Path) -> Iterator[Keycloak]:
     if not (shutil.which("java") and shutil.which("mvn")):
-        pytest.skip("install Java 17 or newer and Maven, which are needed to get and run Keycloak")
+        pytest.skip("Java is not installed: Keycloak needs Java 17 or newer and Maven")
     keycloak = Keycloak(install(tmp_path))
     with keycloak.running:
         keycloak.start()

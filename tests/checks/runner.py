@@ -1,0 +1,168 @@
+"""Runs stages one after the other, and records their results so that a later run can resume."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import IO
+
+from tests.checks.stages import Stage
+
+PASSED, FAILED, SKIPPED = "passed", "FAILED", "skipped"
+# The last line of pytest, or of the mutation tests.
+SUMMARY_LINE = re.compile(r"^=* ?(\d+ \w+(?:, \d+ \w+)*) in [\d.]+s|^(\d+ of \d+ mutants were caught)", re.MULTILINE)
+# How long a stage may take to stop its servers after SIGINT.
+STOP_TIMEOUT_SECONDS = 60
+# Without these, the variables of the `make` that started the run would reach the `make` commands of the stages.
+MAKE_VARIABLES = ("MAKEFLAGS", "MFLAGS", "MAKELEVEL", "MAKEOVERRIDES", "ARGS", "STAGES")
+
+
+@dataclass(frozen=True, slots=True)
+class StageResult:
+    """The outcome of one stage. `detail` has the counts of its tests, or the reason why it failed or was skipped."""
+
+    verdict: str
+    seconds: float
+    detail: str
+    commit: str
+    seed: int
+
+
+@dataclass(slots=True)
+class Report:
+    """The latest result of each stage, kept in `directory` beside the stages' logs."""
+
+    directory: Path
+    seed: int
+    results: dict[str, StageResult] = field(default_factory=dict)
+
+    @classmethod
+    def load(cls, directory: Path) -> "Report | None":
+        try:
+            stored = json.loads((directory / "report.json").read_text())
+        except FileNotFoundError:
+            return None
+        return cls(directory, stored["seed"], {name: StageResult(**item) for name, item in stored["stages"].items()})
+
+    def to_json(self) -> str:
+        return json.dumps({"seed": self.seed, "stages": {name: asdict(item) for name, item in self.results.items()}})
+
+    def record(self, name: str, result: StageResult) -> None:
+        self.results[name] = result
+        (self.directory / "report.json").write_text(self.to_json())
+
+    def verdict(self, name: str) -> str:
+        return self.results[name].verdict if name in self.results else "not run"
+
+    def to_table(self, names: Iterable[str]) -> str:
+        row = "{:16} {:8} {:>7}  {:9} {}".format
+        lines, total_seconds = [row("stage", "result", "time", "commit", "details")], 0.0
+        for name in names:
+            if result := self.results.get(name):
+                lines.append(row(name, result.verdict, _format_duration(result.seconds), result.commit, result.detail))
+                total_seconds += result.seconds
+            else:
+                lines.append(row(name, self.verdict(name), "", "", ""))
+        lines.append(row("total", "", _format_duration(total_seconds), "", ""))
+        return "\n".join(line.rstrip() for line in lines)
+
+
+def _format_duration(seconds: float) -> str:
+    return "{}:{:02}".format(*divmod(round(seconds), 60))
+
+
+def run_stages(stages: Iterable[Stage], report: Report, output: IO[bytes]) -> None:
+    """Run each stage, also after one has failed, and copy what it prints to `output` and to its log file."""
+    report.directory.mkdir(parents=True, exist_ok=True)
+    environ = _stage_environment(report.seed)
+    for stage in stages:
+        print(f"=== {stage.name}: {stage.description}", file=sys.stderr, flush=True)
+        commit, started_at = _describe_commit(), time.monotonic()
+        verdict, detail = _run_stage(stage, environ, report.directory / f"{stage.name}.log", output)
+        seconds = time.monotonic() - started_at
+        report.record(stage.name, StageResult(verdict, seconds, detail, commit, report.seed))
+        print(f"=== {stage.name}: {verdict} after {_format_duration(seconds)}\n", file=sys.stderr, flush=True)
+
+
+def _stage_environment(seed: int) -> dict[str, str]:
+    # Without cached bytecode, each of the hundreds of processes that the tests start would compile every module again.
+    removed = (*MAKE_VARIABLES, "PYTHONDONTWRITEBYTECODE")
+    inherited = {name: value for name, value in os.environ.items() if name not in removed}
+    # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
+    return inherited | {"DOCKYARD_SEED": str(seed), "GRPC_ENABLE_FORK_SUPPORT": "false"}
+
+
+def _describe_commit() -> str:
+    """Return the abbreviated id of the current commit, followed by `+` if files have changed since."""
+    command = ["git", "describe", "--always", "--exclude=*", "--abbrev=8", "--dirty=+"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+
+
+def _run_stage(stage: Stage, environ: Mapping[str, str], log: Path, output: IO[bytes]) -> tuple[str, str]:
+    """Run one stage, and return its verdict and details."""
+    for requirement in stage.requires:
+        if subprocess.run(["sh", "-c", requirement.probe], env=environ, capture_output=True, check=False).returncode:
+            return SKIPPED, f"needs {requirement.name}"
+    try:
+        exit_code = _run_command(stage.command, environ, log, output, stage.timeout_minutes * 60)
+    except subprocess.TimeoutExpired:
+        return FAILED, f"timed out after {stage.timeout_minutes:g} minutes; see {log}"
+    summaries = SUMMARY_LINE.findall(log.read_text(errors="replace"))
+    summary = "".join(summaries[-1]) if summaries else ""
+    if exit_code:
+        return FAILED, f"{summary or f'exit code {exit_code}'}; see {log}"
+    has_only_skips = "skipped" in summary and "passed" not in summary
+    return (SKIPPED, f"{summary}; see {log}") if has_only_skips else (PASSED, summary)
+
+
+def _run_command(command: str, environ: Mapping[str, str], log: Path, output: IO[bytes], timeout_seconds: float) -> int:
+    """Run a shell command in a process group of its own, and return its exit code.
+
+    The command writes to a file and not to a pipe, so a server that outlives it cannot keep the run waiting.
+    """
+    with log.open("wb") as writer, log.open("rb") as reader:
+        process = subprocess.Popen(
+            ["sh", "-c", command],
+            env=environ,
+            stdin=subprocess.DEVNULL,
+            stdout=writer,
+            stderr=subprocess.STDOUT,
+            process_group=0,
+        )
+        has_ended = threading.Event()
+        follower = threading.Thread(target=_follow, args=(reader, output, has_ended))
+        follower.start()
+        try:
+            return process.wait(timeout_seconds)
+        finally:
+            _stop(process)
+            has_ended.set()
+            follower.join()
+
+
+def _follow(log: IO[bytes], output: IO[bytes], has_ended: threading.Event) -> None:
+    """Copy a growing file to `output`, as `tail -f` does."""
+    is_last_read = False
+    while not is_last_read:
+        is_last_read = has_ended.wait(0.2)
+        output.write(log.read())
+        output.flush()
+
+
+def _stop(process: "subprocess.Popen[bytes]") -> None:
+    """Interrupt a command that is still running, so that its fixtures stop their servers. Then kill its group."""
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGINT)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(STOP_TIMEOUT_SECONDS)
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()

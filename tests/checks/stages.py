@@ -1,0 +1,219 @@
+"""The stages of `.ci/run` and `make check-all`, in the order in which they run.
+
+The commands run in a shell at the root of the repository, with the seed of the run in `DOCKYARD_SEED`. The Makefile
+installs the programs that they use.
+"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Requirement:
+    """A program that a stage cannot install, and a shell command that succeeds if the machine has it."""
+
+    name: str
+    probe: str
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """A check that passes or fails on its own.
+
+    Attributes:
+        name: The name by which `make check-all STAGES=NAME` selects the stage.
+        description: One line for `make check-all ARGS=--list`.
+        command: A shell command that exits with 0 if the check passes. Arguments after `--` are appended to it.
+        requires: The stage is skipped on a machine that lacks one of these.
+        timeout_minutes: The stage is stopped and fails after this time. It is several times the usual duration.
+    """
+
+    name: str
+    description: str
+    command: str
+    requires: tuple[Requirement, ...] = ()
+    timeout_minutes: float = 30
+
+
+DOCKER = Requirement("a Docker engine", "${DOCKER:-docker} info")
+JAVA = Requirement("Java 17 and Maven", "command -v java && command -v mvn")
+NPM = Requirement("npm", "command -v npm")
+MICROMAMBA = Requirement("micromamba", "command -v micromamba")
+ACTIONLINT = Requirement("actionlint or micromamba", f"command -v actionlint || {MICROMAMBA.probe}")
+
+PYTHON = ".venv/bin/python"
+PYTEST = f"{PYTHON} -m pytest"
+PARALLEL_PYTEST = f"{PYTEST} --numprocesses auto --dist loadgroup"
+
+
+def _install_if(requirement: Requirement, target: str) -> str:
+    """Return a command that makes an optional target. The tests that need the target skip without it."""
+    return f"if ({requirement.probe}) >/dev/null; then make {target}; fi"
+
+
+def _run_marked(marker: str) -> str:
+    """Return a command that runs the tests with a marker. Naming their files saves importing all the others."""
+    return f"{PARALLEL_PYTEST} -m {marker} $(grep -rlw --include='test_*.py' mark.{marker} tests)"
+
+
+INSTALL_HELM = f"command -v helm >/dev/null || {_install_if(MICROMAMBA, '.venv/helm/bin/helm')}"
+INSTALL_CLUSTERS = f"make .venv/servers/patroni/bin/patroni && {_install_if(JAVA, 'install-cassandra')}"
+SIMULATE = f"{PARALLEL_PYTEST} --quiet tests/simulation/saga_fault_seed_sweep.py"
+
+SETUP = Stage("setup", "Install the development tools", "make setup")
+
+# Every commit. The quick stages come first.
+CI_STAGES = (
+    Stage("lint", "Formatting and lint rules", "make lint"),
+    Stage("arch", "The import contracts", "make arch"),
+    Stage("proto", "Stale stubs, lint errors and breaking changes in proto/", "make proto-check"),
+    Stage(
+        "workflows",
+        "The GitHub Actions workflows",
+        "(command -v actionlint >/dev/null || make .venv/actionlint/bin/actionlint)"
+        ' && PATH="$PATH:$PWD/.venv/actionlint/bin" actionlint',
+        (ACTIONLINT,),
+    ),
+    Stage("pins", "Every pinned package has a wheel for each supported platform and Python", "make pins-check"),
+    Stage(
+        "mutant-list",
+        "Each mutant fits the source, and names a test that CI runs",
+        f"{PYTHON} -m tests.mutants --check",
+    ),
+    Stage(
+        "asyncapi",
+        "The output of `dockyard asyncapi`, with the official parser",
+        f'make .venv/asyncapi/.installed && NODE_PATH="$PWD/.venv/asyncapi/node_modules" {PYTEST}'
+        " tests/docs/asyncapi_checks.py",
+        (NPM,),
+    ),
+    Stage("docs", "The documentation site and its links", "make docs"),
+    Stage("types", "mypy in strict mode", "make types"),
+    Stage(
+        "manifests",
+        "Schemas, pod security, network policies and limits of the overlays and the Helm chart",
+        f"make .venv/deploy/bin/kubectl && ({INSTALL_HELM})"
+        f' && PATH="$PWD/.venv/deploy/bin:$PATH:$PWD/.venv/helm/bin" {PYTEST}'
+        " tests/deploy/kubernetes_manifest_checks.py tests/deploy/kubernetes_chart_checks.py",
+    ),
+    Stage(
+        "wheel",
+        "A generated project, in an environment that has only the framework's wheel",
+        f"make wheel-environment && {PYTEST} tests/examples/wheel_checks.py",
+    ),
+    Stage("test", "The main test suite", 'make test ARGS="--hypothesis-seed=$DOCKYARD_SEED"', timeout_minutes=60),
+    Stage(
+        "sample",
+        "Crashes and faults: every coordination mode, kind of crash point and kind of fault",
+        _run_marked("sample"),
+    ),
+)
+
+SLOW_STAGES = (
+    Stage("simulate", "Sagas in a deterministic simulation, with 2,000 seeds", SIMULATE),
+    Stage(
+        "sweep",
+        "The other crash points, faults and interleavings, the README's commands, and slow tests of the tooling",
+        f"make .venv/generator/bin/openapi-python-client && {_run_marked('sweep')}",
+        timeout_minutes=90,
+    ),
+    Stage("mutants", "Each injected bug must fail a test", f"{PYTHON} -m tests.mutants", timeout_minutes=60),
+    Stage(
+        "minimum",
+        "The unit tests with the lowest versions that the pyproject.toml files allow",
+        "make minimum-environment && .venv/minimum/bin/python -m pytest tests/unit -m 'not sweep'",
+    ),
+    Stage(
+        "examples",
+        "The travel example, and a generated project's README and how-to guide, from the wheel",
+        f"make wheel-environment && {PYTEST} tests/examples/travel_checks.py tests/examples/generator_checks.py",
+    ),
+    Stage("tutorial", "The tutorial, in an empty directory", f"{PYTEST} tests/examples/tutorial_checks.py"),
+    Stage(
+        "participant",
+        "The contract suite in a copy of the shop with a new checkout participant",
+        f"{PYTEST} tests/new_participant/full_suite_checks.py",
+        timeout_minutes=60,
+    ),
+    Stage(
+        "console",
+        "The web console in a browser, with screenshots in build/screenshots",
+        f"{PYTEST} tests/console/browser_checks.py",
+        (Requirement("Chromium", f"{PYTHON} -m tests.console.browser"),),
+    ),
+    Stage(
+        "fuzz",
+        "Valid and invalid requests, generated from the REST and gRPC contracts",
+        f"DOCKYARD_FUZZ_EXAMPLES=${{DOCKYARD_FUZZ_EXAMPLES:-100}} DOCKYARD_FUZZ_CALLS=${{DOCKYARD_FUZZ_CALLS:-200}}"
+        f" {PYTEST} tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_fuzzing.py",
+        timeout_minutes=60,
+    ),
+    Stage("clients", "Generated Go and TypeScript clients", f"{PYTEST} tests/e2e/clients/example_client_checks.py"),
+    Stage(
+        "keycloak",
+        "Tokens from a real Keycloak, a key rotation under load and an outage",
+        f"{PYTEST} tests/e2e/access/keycloak_checks.py",
+        (JAVA,),
+    ),
+    Stage(
+        "cassandra",
+        "The store for carts on three Cassandra nodes",
+        f"make install-cassandra && {PYTEST} tests/conformance/cassandra_checks.py",
+        (JAVA,),
+    ),
+    Stage(
+        "observability",
+        "Traces, dashboards and alerts, with Jaeger and Prometheus",
+        f"{PYTEST} tests/deploy/observability/stack_checks.py",
+        timeout_minutes=60,
+    ),
+    Stage(
+        "compose-demo",
+        "The demo in containers: 500 orders, two killed services and the audit",
+        f"{PYTHON} -m tests.deploy.compose_demo",
+        (DOCKER,),
+        timeout_minutes=60,
+    ),
+    Stage(
+        "compose",
+        "Docker Compose under load: the gateway, upgrade, rollback, backup and restore",
+        f"make .venv/deploy/bin/kubectl && {PYTEST} tests/deploy/compose_checks.py tests/deploy/gateway_checks.py",
+        (DOCKER,),
+        timeout_minutes=90,
+    ),
+    Stage(
+        "project-compose",
+        "A saga in the Compose file of a generated project",
+        f"{PYTEST} tests/deploy/project_compose_checks.py",
+        (DOCKER,),
+    ),
+    Stage(
+        "kubernetes",
+        "The Helm chart and the dev overlay in real pods, under load",
+        f"({INSTALL_HELM})"
+        f' && ([ -n "$DOCKYARD_KUBE_CONTEXT" ] || {_install_if(MICROMAMBA, ".venv/kubernetes/bin/kubelet")})'
+        ' && PATH="$PATH:$PWD/.venv/kubernetes/bin:$PWD/.venv/kubernetes/lib/cni:$PWD/.venv/helm/bin"'
+        f" {PYTEST} --verbose tests/deploy/kubernetes_live_checks.py",
+        (DOCKER,),
+        timeout_minutes=90,
+    ),
+    Stage(
+        "drills",
+        "Every drill with its control group, in its shortest form, and `dockyard up --ha`",
+        f"{INSTALL_CLUSTERS} && {PYTEST} --verbose tests/e2e/drill_checks.py tests/e2e/high_availability_checks.py",
+        timeout_minutes=120,
+    ),
+    Stage(
+        "tour",
+        "All stops of `dockyard tour`, with their controls",
+        f"{INSTALL_CLUSTERS} && {PYTEST} tests/e2e/tour_checks.py",
+        timeout_minutes=90,
+    ),
+    Stage(
+        "soak",
+        "Each fault for three minutes",
+        f"DOCKYARD_FAULT_SECONDS=180 {PYTEST} --numprocesses 4 --dist worksteal tests/faults",
+        timeout_minutes=90,
+    ),
+)
+
+STAGES = {stage.name: stage for stage in (SETUP, *CI_STAGES, *SLOW_STAGES)}

@@ -1,0 +1,51 @@
+"""A pytest plugin that fails a test, or a whole file, that is skipped for an unexpected reason."""
+
+from collections.abc import Generator
+from typing import TypeVar
+
+import pytest
+
+# A skipped test checks nothing, so a test may skip only for one of these reasons. Details may follow after a colon.
+ALLOWED_SKIP_REASONS = frozenset(
+    {
+        "cannot mount a tmpfs",
+        "cannot start a Kubernetes node",
+        "Cassandra is not installed",
+        "Chromium is not installed",
+        "conda is not installed",
+        "etcd is not installed",
+        "Go is not installed",
+        "Helm is not installed",
+        "Java is not installed",
+        "no Docker engine",
+        "npm is not installed",
+        "PgBouncer is not installed",
+        "Prometheus is not installed",
+        "requires Linux",
+        "requires root",
+        "the Cassandra image is missing",
+        "the client generator is not installed",
+        "the PostgreSQL server is external",
+    }
+)
+
+Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    return _fail_unexpected_skip((yield))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    return _fail_unexpected_skip((yield))
+
+
+def _fail_unexpected_skip(report: Report) -> Report:
+    if report.skipped and isinstance(report.longrepr, tuple):
+        reason = report.longrepr[2].removeprefix("Skipped: ")
+        if reason.partition(":")[0] not in ALLOWED_SKIP_REASONS:
+            report.outcome = "failed"
+            report.longrepr = f"{report.nodeid} was skipped for a reason that is not in ALLOWED_SKIP_REASONS: {reason}"
+    return report
