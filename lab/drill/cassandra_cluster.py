@@ -105,8 +105,9 @@ class CassandraNode:
 
     async def query(self, cql: str, *, own_data: bool = False) -> list[Any]:
         """Run a statement on this node. With `own_data`, it neither reads from other nodes nor repairs them."""
-        from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
-        from cassandra.policies import WhiteListRoundRobinPolicy
+        # Imported late, because only the Cassandra drills need the driver.
+        from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile  # noqa: PLC0415
+        from cassandra.policies import WhiteListRoundRobinPolicy  # noqa: PLC0415
 
         profile = ExecutionProfile(WhiteListRoundRobinPolicy([self.address]), request_timeout=WAIT_TIMEOUT_SECONDS)
         if own_data:
