@@ -149,9 +149,19 @@ class IdempotencyKeyReusedError(DockyardError):
 
 
 class RejectedError(DockyardError):
-    """An error for a final business rejection, such as a fully booked hotel. A retry would be rejected too."""
+    """An error for a final business rejection, such as a fully booked hotel. A retry would be rejected too.
+
+    Attributes:
+        is_stored: True if the rejection is stored under the request's idempotency key, which proves that no attempt has
+            taken effect. The framework sets it for actions and local steps. Pass it only in a `Saga.external` step, if
+            the outside system would give this answer to every attempt. Defaults to False.
+    """
 
     default_code = "rejected"
+
+    def __init__(self, message: str, *, is_stored: bool = False, **kwargs: Any) -> None:
+        super().__init__(message, **kwargs)
+        self.is_stored = is_stored
 
 
 class TransactionExpiredError(RejectedError):

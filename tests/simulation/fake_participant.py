@@ -71,7 +71,9 @@ class FakeParticipant:
             case DuplicateVerdict(result=stored):
                 return _decode_result(stored)
             case AlreadyCompensatedVerdict():
-                raise RejectedError("the compensation arrived before this action", code="already-compensated")
+                raise RejectedError(
+                    "the compensation arrived before this action", code="already-compensated", is_stored=True
+                )
             case FirstAttemptVerdict(do_result=do_result):
                 result = self._do(key) if key.operation is Operation.DO else self._undo(key, do_result)
             case EmptyCompensationVerdict():
@@ -96,7 +98,7 @@ class FakeParticipant:
 
 def _decode_result(result: bytes) -> Any:
     if result == REJECTED:
-        raise RejectedError("none left", code="sold-out")
+        raise RejectedError("none left", code="sold-out", is_stored=True)
     return msgspec.json.decode(result)
 
 

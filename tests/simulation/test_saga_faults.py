@@ -15,7 +15,7 @@ import pytest
 
 from dockyard.cluster.lease_store import Member
 from dockyard.cluster.membership import ClusterMembership
-from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
 from dockyard.saga.definition import RetryPolicy, SagaCommand, SagaPlan, Step, StepKind
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.log import LogAppendRequest, SagaInstance, SagaLog, StoredSaga
@@ -66,6 +66,7 @@ class FaultProfile:
     response_lost: float = 0.0
     arrives_later: float = 0.0
     arrives_twice: float = 0.0
+    rejection_not_stored: float = 0.0
     write_fails: float = 0.0
     rejected: float = 0.1
     cancelled: float = 0.1
@@ -79,7 +80,8 @@ class FaultProfile:
 class FaultyNetwork:
     """A simulated network that loses, delays, duplicates and reorders commands.
 
-    A delayed command arrives even if its sender has crashed.
+    A delayed command arrives even if its sender has crashed. A command may also be rejected before it reaches the
+    barrier, as by a replica of another release.
     """
 
     def __init__(self, profile: FaultProfile, random: Random, clock: ManualClock, group: asyncio.TaskGroup) -> None:
@@ -89,11 +91,15 @@ class FaultyNetwork:
         self._wait = clock.sleep
         self._group = group
 
-    async def __call__(self, _: SagaCommand, __: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def __call__(self, _: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         profile = self._profile
         await self._wait(self._random.uniform(0, 0.2))
         if self._random.random() < profile.never_sent:
             raise UnavailableError("closed")
+        # A rejection after the pivot would park the saga, and the simulation has no operator.
+        can_reject = CHECKOUT.step(context.step).kind is not StepKind.RETRIABLE
+        if can_reject and self._random.random() < profile.rejection_not_stored:
+            raise RejectedError("the request is not valid in this release", code="invalid-request")
         if self._random.random() < profile.arrives_later:
             self._group.create_task(self._deliver_later(deliver))
             raise InDoubtError("no response")
@@ -301,7 +307,9 @@ class SagaFaultSimulation:
 
 
 NO_FAULTS = FaultProfile(rejected=0.4)
-LOSSY = FaultProfile(never_sent=0.15, response_lost=0.15, arrives_later=0.1, arrives_twice=0.1)
+LOSSY = FaultProfile(
+    never_sent=0.15, response_lost=0.15, arrives_later=0.1, arrives_twice=0.1, rejection_not_stored=0.05
+)
 FAULT_PROFILES = {
     "no faults": NO_FAULTS,
     "lossy": LOSSY,

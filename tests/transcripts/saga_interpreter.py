@@ -5,6 +5,7 @@ Inputs:
     saga                  Start a saga. Each following line defines a step, such as `charge attempts=3`,
                           `confirm pivot`, `notify retriable`, `hold group=g` or `check nothing-to-undo`.
     STEP RESULT           Respond to an action: `done`, `rejected CODE`, `unavailable`, `no-response` or `in-doubt`.
+                          `rejected CODE unstored` is a rejection that the participant has not stored.
                           Respond to a compensation: `undone`, `unavailable` or `in-doubt`.
     flush                 Make the buffered log entries durable, as the executor does periodically.
     cancel REASON         Request cancellation, as a customer does.
@@ -158,6 +159,8 @@ def _to_entry(action: RunStepInstruction | UndoStepInstruction, response: list[s
         case RunStepInstruction(step=step), ["done"]:
             return StepDone(step)
         case RunStepInstruction(step=step), ["rejected", code]:
+            return StepRejected(step, code, "", is_stored=True)
+        case RunStepInstruction(step=step), ["rejected", code, "unstored"]:
             return StepRejected(step, code, "")
         case RunStepInstruction(step=step, attempt=attempt), [("unavailable" | "no-response" | "in-doubt") as kind]:
             return StepFailed(step, attempt, FaultKind(kind), "")

@@ -47,7 +47,7 @@ class ActionRule(Generic[EventT, RequestT, ResultT]):
         topic: The topic of the triggering event.
         on: The type of the triggering event.
         action: The action to run.
-        request: Builds the action's request from the event. An invalid request counts as a rejection.
+        request: Builds the action's request from the event. An invalid request is stored as a rejection.
         on_success: The event to publish if the action succeeds. By default, none.
         on_rejection: The event to publish if the action is rejected. By default, the rejection is only logged.
         when: A filter. An event for which it returns False is skipped.

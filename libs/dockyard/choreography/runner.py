@@ -12,13 +12,14 @@ from dockyard.choreography.deferred_events import DeferredEvent, store_deferred,
 from dockyard.choreography.flow import find_duplicate_rules
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import InvalidRequestError, RejectedError, StartupError, TransactionExpiredError
+from dockyard.errors import DockyardError, InvalidRequestError, RejectedError, StartupError, TransactionExpiredError
 from dockyard.grpc.validation import validate_message
 from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
+from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.participant.pending_outcomes import OutcomeListeners, Pending, RecordedOutcomes
+from dockyard.participant.results import StoredResult, from_outcome, known_result, record_outcomes
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
@@ -81,16 +82,37 @@ class RuleRunner:
                 if not _has_expired(rule, received):
                     triggers[self._build_command(rule, received)] = rule, received
             except (InvalidRequestError, RejectedError) as error:
-                _report_outcome(rule, received, error)
+                _report_outcome(rule, received, await self._store_rejection(rule, received, error))
         outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
         deferred = {}
         for (command, (rule, received)), outcome in zip(triggers.items(), outcomes, strict=True):
             if isinstance(outcome, Pending):
                 cause = _trigger_name(topic, rule.on)
                 deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
+            elif isinstance(outcome, InvalidRequestError):
+                _report_outcome(rule, received, await self._store_rejection(rule, received, outcome, command))
             else:
                 _report_outcome(rule, received, outcome)
         await store_deferred(unit.connection, deferred)
+
+    async def _store_rejection(
+        self, rule: Rule, received: ReceivedEvent, error: DockyardError, command: ActionCommand | None = None
+    ) -> Any:
+        """Store an error as the rejection of a rule's action, and return the outcome that the barrier then holds.
+
+        Other services compensate when they see the rejection, so no duplicate of the event may have run the action, or
+        run it later. If one has, the outcome is `IdempotencyKeyReusedError`, and the event becomes a dead letter.
+        """
+        if not isinstance(rule, ActionRule):
+            return RejectedError(error.message, code=error.code)
+        unit, key = received.tx.unit, BarrierKey(received.tx.id, rule.action.name, Operation.DO)
+        fingerprint = command.claim_request.fingerprint if command else b""
+        claim = BarrierClaimRequest(key, fingerprint, action=rule.action.name, coordinator=self._coordinator)
+        barrier = unit.context.safeguards.barrier(unit.connection)
+        (verdict,) = await barrier.claim([claim])
+        outcome = known_result(verdict) or StoredResult(None, error.code, error.message, dict(error.details))
+        await record_outcomes(barrier, [(key, verdict, outcome)])
+        return from_outcome(outcome, rule.action.result_codec)
 
     def _build_command(self, rule: Rule, received: ReceivedEvent) -> ActionCommand:
         return ActionCommand(
@@ -135,8 +157,6 @@ def _has_expired(rule: Rule, received: ReceivedEvent) -> bool:
 
 def _report_outcome(rule: Rule, received: ReceivedEvent, outcome: Any) -> None:
     """Publish a command's outcome, and record a rejection on the consumer's span once it has committed."""
-    if isinstance(outcome, InvalidRequestError):
-        outcome = RejectedError(outcome.message, code=outcome.code)
     _publish_outcome(rule, received.tx, received.event, outcome)
     if isinstance(outcome, RejectedError):
         received.tx.after_commit(partial(record_error, received.delivery.span, outcome))

@@ -12,7 +12,7 @@ from typing import Any
 
 import grpc
 
-from dockyard.errors import DockyardError, InDoubtError
+from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.grpc.errors import from_rpc_error
 
 STREAM_POOL_SIZE = 2
@@ -170,11 +170,13 @@ class _MultiplexedStream:
 
     async def _read(self) -> None:
         failure: DockyardError = StreamLostError("the service closed the stream before it responded")
+        has_responded = False
         try:
             while (response := await self._call.read()) is not grpc.aio.EOF:
+                has_responded = True
                 self._handle_response(response)
         except grpc.aio.AioRpcError as error:
-            failure = _translate_error(error)
+            failure = _translate_error(error, has_responded=has_responded)
         except (grpc.aio.UsageError, asyncio.CancelledError):
             pass  # This process closed the channel.
         finally:
@@ -219,10 +221,12 @@ def _time_out(future: "asyncio.Future[Any]") -> None:
         future.set_exception(error)
 
 
-def _translate_error(error: grpc.aio.AioRpcError) -> DockyardError:
+def _translate_error(error: grpc.aio.AioRpcError, *, has_responded: bool) -> DockyardError:
+    """Convert the status that ended a stream to the error of its unanswered commands.
+
+    A status never rejects a command. It proves that the commands did not run only if it refuses the whole stream.
+    """
     translated = from_rpc_error(error)
-    return (
-        StreamLostError("the connection was lost before the response arrived")
-        if isinstance(translated, InDoubtError)
-        else translated
-    )
+    if has_responded or isinstance(translated, InDoubtError | RejectedError):
+        return StreamLostError("the connection was lost before the response arrived")
+    return translated

@@ -108,7 +108,8 @@ class ActionLabels:
         cancelled: A hold was cancelled, or a prepared transaction rolled back. Defaults to `compensated`.
         while_held: The period between the try phase and its confirm or cancel. Defaults to `held`.
         while_prepared: The period between a prepare and its commit or rollback.
-        nothing_to_undo: A saga compensated an action that had not taken effect. Defaults to `compensated`.
+        nothing_to_undo: An action that had not taken effect was compensated or cancelled. Defaults to
+            "nothing to undo for <step>".
     """
 
     done: str
@@ -126,16 +127,7 @@ class ActionLabels:
         """Return descriptions that are built from a step's name, and differ from those of the coordinator's log."""
         verbs = ("done", "compensated", "held", "prepared", "confirmed", "cancelled")
         done, compensated, held, prepared, confirmed, cancelled = (f"recorded {step} as {verb}" for verb in verbs)
-        return cls(
-            done,
-            compensated,
-            held,
-            prepared,
-            confirmed,
-            cancelled,
-            while_held=f"{step} held",
-            nothing_to_undo=f"nothing to undo for {step}",
-        )
+        return cls(done, compensated, held, prepared, confirmed, cancelled, while_held=f"{step} held")
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,8 +155,6 @@ class _Effect:
                 return labels.held if self.mode is ExecutionMode.RESERVE else labels.prepared
             case Operation.CONFIRM:
                 return labels.confirmed
-            case Operation.UNDO if is_immediate and self.result == NO_EFFECT:
-                return labels.nothing_to_undo or labels.compensated
             case _:
                 return labels.compensated if is_immediate else labels.cancelled or labels.compensated
 
@@ -188,7 +178,7 @@ async def read_trail(
     actions = [effect for effect in effects if effect.operation is Operation.DO]
     accepted = [action for action in actions if not action.is_rejected]
     return AuditTrail(
-        events=sorted(map(_to_event, effects), key=lambda event: event.at),
+        events=sorted((_to_event(effect, actions) for effect in effects), key=lambda event: event.at),
         holds=[_to_hold_interval(action, effects) for action in accepted if action.mode is not ExecutionMode.IMMEDIATE],
         active_effects=[active for action in accepted if (active := _to_active_effect(action, effects))],
         purged=not actions and bool(await connection.scalar(SELECT_MAY_BE_PURGED, {"transaction_id": transaction_id})),
@@ -201,13 +191,18 @@ def _parse_effect(labels: ActionLabels | None, row: Sequence[Any]) -> _Effect:
     return _Effect(labels or ActionLabels.default(step), step, Operation(operation), ExecutionMode(mode), at, result)
 
 
-def _to_event(effect: _Effect) -> TrailEvent:
+def _to_event(effect: _Effect, actions: Sequence[_Effect]) -> TrailEvent:
     noun = OPERATION_NOUNS[effect.operation]
     if effect.result is None:
         return TrailEvent(effect.at, f"{noun} in progress", effect.step)
     if effect.is_rejected:
         return TrailEvent(effect.at, f"{noun} rejected: {effect.result.code}", effect.step, effect.result.message)
-    return TrailEvent(effect.at, effect.label, effect.step)
+    if effect.operation is not Operation.UNDO or effect.result != NO_EFFECT:
+        return TrailEvent(effect.at, effect.label, effect.step)
+    if effect.mode is ExecutionMode.PREPARE and all(action.step != effect.step for action in actions):
+        # A rollback also removes the action's record, so it looks the same as if nothing had been prepared.
+        return TrailEvent(effect.at, f"{effect.step} rolled back, if it was prepared", effect.step)
+    return TrailEvent(effect.at, effect.labels.nothing_to_undo or f"nothing to undo for {effect.step}", effect.step)
 
 
 def _to_active_effect(action: _Effect, effects: Sequence[_Effect]) -> ActiveEffect | None:

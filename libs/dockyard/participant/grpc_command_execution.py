@@ -15,6 +15,7 @@ from dockyard.errors import (
     InDoubtError,
     InvalidRequestError,
     LockTimeoutError,
+    RejectedError,
     UnavailableError,
     ceil_ms,
 )
@@ -174,8 +175,8 @@ def validate_command(command: participant_pb2.Command) -> None:
 def _error_result(error: DockyardError) -> participant_pb2.Result:
     """Convert a command's exception to the protobuf rejection or fault that the coordinator receives.
 
-    A rejection is final, and a fault can be retried. Only an unavailable fault guarantees that the attempt had no
-    effect.
+    A rejection or an unavailable fault means that this attempt had no effect. Only a stored rejection also says that of
+    all other attempts.
     """
     match error:
         case UnavailableError():
@@ -183,8 +184,8 @@ def _error_result(error: DockyardError) -> participant_pb2.Result:
         case InDoubtError():
             return _fault_result(participant_pb2.FAULT_KIND_IN_DOUBT, error)
         case _:
-            # Rejected, invalid or not found: the command had no effect, and a retry would fail too.
             rejection = participant_pb2.Rejection(code=error.code, message=error.message, details=dict(error.details))
+            rejection.stored = isinstance(error, RejectedError) and error.is_stored
             return participant_pb2.Result(rejection=rejection)
 
 

@@ -5,7 +5,14 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from dockyard.errors import DockyardError, IdempotencyKeyReusedError, RejectedError, TransactionExpiredError
+from dockyard.errors import (
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InDoubtError,
+    InvalidRequestError,
+    RejectedError,
+    TransactionExpiredError,
+)
 from dockyard.participant.barrier import (
     AlreadyCompensatedVerdict,
     BarrierKey,
@@ -66,13 +73,20 @@ def from_outcome(outcome: Outcome, codec: Codec[Any]) -> Any:
     if isinstance(outcome, Exception):
         return outcome
     if outcome.code:
-        return RejectedError(outcome.message, code=outcome.code, details=outcome.details)
+        return RejectedError(outcome.message, code=outcome.code, details=outcome.details, is_stored=True)
     return None if outcome.payload is None else codec.decode(outcome.payload)
 
 
 def to_result(outcome: Outcome, codec: Codec[T]) -> T | None:
-    """Return the typed result of an outcome, or raise its rejection or error."""
-    value: T | Exception | None = from_outcome(outcome, codec)
+    """Return the typed result of a committed outcome, or raise its rejection or error.
+
+    Raises:
+        InDoubtError: If the result cannot be decoded. The command has taken effect, so it must not look rejected.
+    """
+    try:
+        value: T | Exception | None = from_outcome(outcome, codec)
+    except InvalidRequestError as error:
+        raise InDoubtError(f"the stored result is not a valid {codec.name}", code="invalid-result") from error
     if isinstance(value, Exception):
         raise value
     return value
@@ -89,7 +103,9 @@ def known_result(verdict: BarrierVerdict) -> StoredResult | DockyardError | None
         case DuplicateVerdict(result=stored):
             return StoredResult.decode(stored)
         case AlreadyCompensatedVerdict():
-            return RejectedError("the compensation arrived before this action", code="already-compensated")
+            return RejectedError(
+                "the compensation arrived before this action", code="already-compensated", is_stored=True
+            )
         case ExpiredTransactionVerdict():
             return TransactionExpiredError(
                 "the transaction is older than TRANSACTION_HISTORY_RETENTION_DAYS; start a new one"

@@ -178,7 +178,7 @@ class TransactionalAction(RegisteredAction[RequestT, ResultT]):
     ) -> ActionWork[ResultT] | Outcome:
         assert isinstance(verdict, FirstAttemptVerdict | InProgressVerdict), "other verdicts have a known result"
         if verdict.do_result is not None:
-            result = to_result(StoredResult.decode(verdict.do_result), self.action.result_codec)
+            result = from_outcome(StoredResult.decode(verdict.do_result), self.action.result_codec)
             return ActionWork(command, Phase.COMPENSATE, result)
         (found,) = await unit.run_each([command], partial(self.find_purged_result, unit))
         if isinstance(found, Exception):

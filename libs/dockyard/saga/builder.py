@@ -196,6 +196,9 @@ class Saga(Generic[InputT]):
         at the same time as its compensation. Send `run.id` as the idempotency key. Raise `RejectedError` to fail the
         saga; any other error is retried. Before the pivot, declare its compensation with `@step.compensate`.
 
+        If an earlier attempt may have taken effect, a rejected step is compensated too. Without a compensation it is
+        retried and then parked, unless the error has `is_stored=True` to say that no attempt can have had an effect.
+
         Args:
             name: Defaults to the function's name, with hyphens for underscores.
             pivot: Make this step the pivot.

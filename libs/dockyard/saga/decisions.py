@@ -45,8 +45,8 @@ async def record(connection: Connection, wanted: Mapping[str, Decision]) -> Mapp
 
 def _to_rejection(row: Row | None) -> RejectedError:
     if row is None or not row.abort_code:
-        return RejectedError("the saga has already ended", code="already-ended")
-    return RejectedError(row.abort_message, code=row.abort_code)
+        return RejectedError("the saga has already ended", code="already-ended", is_stored=True)
+    return RejectedError(row.abort_message, code=row.abort_code, is_stored=True)
 
 
 async def withdraw_commits(connection: Connection, saga_ids: Sequence[str]) -> None:

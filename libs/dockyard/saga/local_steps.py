@@ -61,6 +61,10 @@ class _StoredOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     code: str = ""
     message: str = ""
 
+    def to_result(self) -> Any:
+        """Return the result, or the rejection as an exception."""
+        return RejectedError(self.message, code=self.code, is_stored=True) if self.code else self.result
+
 
 _decode_outcome = msgspec.json.Decoder(_StoredOutcome).decode
 
@@ -148,7 +152,7 @@ async def _run_once(unit: UnitOfWork, batch: Sequence[LocalWork]) -> Mapping[str
     new: list[tuple[LocalWork, Any]] = []
     for work, verdict in zip(batch, verdicts, strict=True):
         if (known := _known_outcome(verdict)) is not None:
-            outcomes[work.run.saga_id] = RejectedError(known.message, code=known.code) if known.code else known.result
+            outcomes[work.run.saga_id] = known.to_result()
         else:
             assert isinstance(verdict, FirstAttemptVerdict), f"a local step's record has no result: {verdict}"
             new.append((work, verdict.do_result and _decode_outcome(verdict.do_result).result))
@@ -156,7 +160,10 @@ async def _run_once(unit: UnitOfWork, batch: Sequence[LocalWork]) -> Mapping[str
     stored = {work.key: _to_stored(work, result) for (work, _), result in zip(new, results, strict=True)}
     await barrier.store_results([(key, msgspec.json.encode(outcome)) for key, outcome in stored.items() if outcome])
     await barrier.release([key for key, outcome in stored.items() if outcome is None])
-    return outcomes | {work.run.saga_id: result for (work, _), result in zip(new, results, strict=True)}
+    for (work, _), result in zip(new, results, strict=True):
+        outcome = stored[work.key]
+        outcomes[work.run.saga_id] = result if outcome is None else outcome.to_result()
+    return outcomes
 
 
 def _known_outcome(verdict: BarrierVerdict) -> _StoredOutcome | None:

@@ -61,11 +61,16 @@ class StepDone(BaseLogEntry, frozen=True, tag="StepDone"):
 
 
 class StepRejected(BaseLogEntry, frozen=True, tag="StepRejected"):
-    """A saga log entry recording that the participant rejected a step's action, so it had no effect."""
+    """A saga log entry recording that the participant rejected an attempt of a step's action.
+
+    That attempt had no effect. An earlier one may have had one, unless the rejection `is_stored` under the step's
+    idempotency key.
+    """
 
     step: str
     code: str
     message: str
+    is_stored: bool = False
 
 
 class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):

@@ -186,7 +186,7 @@ class RemoteParticipant:
         """Send a batch of saga commands, and send it again in parallel (hedging) if the first call is slow.
 
         Another replica may respond sooner. This is safe because the replicas deduplicate commands in one shared
-        database. After a second call, an unavailable outcome is reported as in doubt.
+        database. After a second call, an outcome that says nothing about the first is reported as in doubt.
         """
         attempts = 0
 
@@ -228,7 +228,7 @@ class RemoteParticipant:
             # Another replica may be reachable. The barrier returns the stored result of commands that were applied.
             try:
                 return _mark_in_doubt(await self._send(commands, deadline_fraction), stream_error)
-            except UnavailableError as error:
+            except DockyardError as error:
                 raise stream_error from error
 
     async def _send(self, commands: Sequence[_PendingCommand], deadline_fraction: float) -> Sequence[CommandOutcome]:
@@ -250,13 +250,14 @@ def _batch_key(command: _PendingCommand) -> Hashable:
 
 
 def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtError) -> Sequence[CommandOutcome]:
-    """Replace each `UnavailableError` in the outcomes of a repeated call with an `InDoubtError`.
+    """Replace each unavailable outcome of a repeated call, and each rejection that was not stored, with `InDoubtError`.
 
-    "Unavailable" proves only that the last attempt had no effect. An earlier attempt may have been applied.
+    They prove only that the last call had no effect. The earlier call, which the saga does not see, may have had one.
     """
 
     def convert(outcome: CommandOutcome) -> CommandOutcome:
-        return in_doubt_error if isinstance(outcome, UnavailableError) else outcome
+        is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
+        return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome
 
     return [
         _map_pending_result(outcome, convert) if isinstance(outcome, BatchResultPendingError) else convert(outcome)
@@ -291,7 +292,8 @@ def _parse_result(result: participant_pb2.Result) -> CommandOutcome:
             return result.result
         case "rejection":
             rejection = result.rejection
-            return RejectedError(rejection.message, code=rejection.code, details=dict(rejection.details))
+            details = dict(rejection.details)
+            return RejectedError(rejection.message, code=rejection.code, details=details, is_stored=rejection.stored)
         case "fault":
             return _parse_fault(result.fault)
         case _:

@@ -4,6 +4,7 @@ It does no I/O and keeps no other state, so recovery after a crash uses the same
 
     running       -> committing     all compensatable steps are done
     running       -> compensating   a step is rejected or out of attempts, or the saga is cancelled
+    running       -> parked         a step without a compensation is out of attempts after a rejection in doubt
     committing    -> ended          all steps are done (outcome: completed)
     committing    -> compensating   the pivot is rejected, or the saga is cancelled and the pivot had no effect
     committing    -> parked         a step is out of attempts, or a retriable step is rejected
@@ -16,6 +17,10 @@ The log may lag: commands and responses since the last durable entry are lost if
 this safe. `TakenOver` marks where a run continues from a log that may lag, and compensating from there covers every
 step that could have been sent. `PivotDecided` is durable before the pivot is sent. Without it the pivot was never sent.
 With it the saga does not compensate while the pivot's outcome is unknown.
+
+A rejection says only that one attempt had no effect. If an earlier attempt may have had one, the rejected step is
+compensated too. A step without a compensation, such as the pivot, is retried instead, unless the participant has stored
+the rejection: a stored rejection is the result of every attempt.
 
 An attempt that finds the participant unreachable never counts as a failure, so an outage does not use up the retries
 that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
@@ -67,6 +72,7 @@ class SagaPhase(StrEnum):
     RUNNING = "running"
     COMMITTING = "committing"
     COMPENSATING = "compensating"
+    PARKED_RUNNING = "parked-running"
     PARKED_COMMITTING = "parked-committing"
     PARKED_COMPENSATING = "parked-compensating"
     ENDED = "ended"
@@ -85,6 +91,7 @@ TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
         **_self_transitions(SagaPhase.RUNNING, Started, TakenOver, CancelRequested, *_DO_ATTEMPTS),
         PivotDecided: SagaPhase.COMMITTING,
         UndoDecided: SagaPhase.COMPENSATING,
+        Parked: SagaPhase.PARKED_RUNNING,
         Ended: SagaPhase.ENDED,
     },
     SagaPhase.COMMITTING: {
@@ -97,6 +104,12 @@ TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
         **_self_transitions(SagaPhase.COMPENSATING, TakenOver, CancelRequested, *_UNDO_ATTEMPTS),
         Parked: SagaPhase.PARKED_COMPENSATING,
         Ended: SagaPhase.ENDED,
+    },
+    SagaPhase.PARKED_RUNNING: {
+        **_self_transitions(SagaPhase.PARKED_RUNNING, CancelRequested),
+        Resumed: SagaPhase.RUNNING,
+        Skipped: SagaPhase.RUNNING,
+        ForceClosed: SagaPhase.ENDED,
     },
     SagaPhase.PARKED_COMMITTING: {
         **_self_transitions(SagaPhase.PARKED_COMMITTING, CancelRequested),
@@ -122,7 +135,9 @@ class StepState(msgspec.Struct, frozen=True):
 
     Attributes:
         done: The action succeeded, or an operator skipped it.
-        rejected: The participant rejected the action.
+        rejected: The participant rejected the action, and no attempt has taken effect.
+        rejected_in_doubt: The participant rejected an attempt without storing the rejection, and an earlier attempt may
+            have taken effect. This counts as one of the `failures`.
         undone: The compensation succeeded, or an operator skipped it.
         in_doubt: At least one failed attempt of the action may have taken effect.
         failures: Attempts of the action that failed at a reachable participant, since the last resume.
@@ -137,6 +152,7 @@ class StepState(msgspec.Struct, frozen=True):
 
     done: bool = False
     rejected: bool = False
+    rejected_in_doubt: bool = False
     undone: bool = False
     in_doubt: bool = False
     failures: int = 0
@@ -221,7 +237,7 @@ def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
     assert phase is not None, f"{type(entry).__name__} is not allowed in phase {state.phase}"
     match entry:
         case StepDone(step=step, result=result):
-            steps = {**state.steps, step: _next_step_state(state.step_state(step), entry)}
+            steps = {**state.steps, step: _next_step_state(state, entry)}
             return replace(state, steps=steps, results={**state.results, step: result})
         case StepRejected() | StepFailed() | UndoDone() | UndoFailed():
             return _apply_attempt(state, entry)
@@ -250,7 +266,7 @@ def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
 
 def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
     before = state.step_state(entry.step)
-    after = _next_step_state(before, entry)
+    after = _next_step_state(state, entry)
     if isinstance(entry, StepFailed | UndoFailed) and _is_uncounted_attempt(state.phase, entry):
         waiting = replace(
             after,
@@ -268,13 +284,15 @@ def _is_uncounted_attempt(phase: SagaPhase, entry: StepFailed | UndoFailed) -> b
     return waits and entry.kind is not FaultKind.IN_DOUBT
 
 
-def _next_step_state(before: StepState, entry: AttemptEntry) -> StepState:
-    before = replace(before, unreachable=False)
+def _next_step_state(state: SagaState, entry: AttemptEntry) -> StepState:
+    before = replace(state.step_state(entry.step), unreachable=False)
     match entry:
         case StepDone():
             return replace(before, done=True)
+        case StepRejected(code=code, message=message, is_stored=False) if before.in_doubt or state.log_may_lag:
+            return replace(before, rejected_in_doubt=True, failures=before.failures + 1, code=code, message=message)
         case StepRejected(code=code, message=message):
-            return replace(before, rejected=True, code=code, message=message)
+            return replace(before, rejected=True, rejected_in_doubt=False, code=code, message=message)
         case StepFailed(kind=kind, message=message):
             in_doubt = before.in_doubt or kind is not FaultKind.UNAVAILABLE
             failed = replace(before, in_doubt=in_doubt, message=message)
@@ -296,7 +314,10 @@ def _reset_attempts(steps: Mapping[str, StepState], phase: SagaPhase) -> Mapping
     """
     if phase is SagaPhase.COMPENSATING:
         return {name: replace(step_state, undo_failures=0) for name, step_state in steps.items()}
-    return {name: replace(step_state, failures=0, rejected=False) for name, step_state in steps.items()}
+    return {
+        name: replace(step_state, failures=0, unreachable_attempts=0, rejected=False)
+        for name, step_state in steps.items()
+    }
 
 
 def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, StepState]:
@@ -325,6 +346,8 @@ def skippable_steps(saga: SagaPlan, state: SagaState) -> tuple[str, ...]:
                 for step in group
                 if _needs_undo(saga, step, state)
             ]
+        case SagaPhase.PARKED_RUNNING:
+            remaining = [(step, True) for step in saga.steps if _needs_known_outcome(step, state.step_state(step.name))]
         case SagaPhase.PARKED_COMMITTING:
             not_done = [step for step in saga.steps if not state.step_state(step.name).done]
             is_pivot_done = all(step.kind is not StepKind.PIVOT for step in not_done)
@@ -369,7 +392,7 @@ def next_actions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction,
             return _forward_actions(saga, state)
         case SagaPhase.COMPENSATING:
             return _compensating_actions(saga, state)
-        case SagaPhase.PARKED_COMMITTING | SagaPhase.PARKED_COMPENSATING | SagaPhase.ENDED:
+        case _:
             return ()
 
 
@@ -420,7 +443,13 @@ def _can_compensate(group: StepGroup, state: SagaState) -> bool:
 
 def _is_stuck(step: Step, step_state: StepState) -> bool:
     is_exhausted = max(step_state.failures, step_state.unreachable_attempts) >= step.retry.attempts_max
-    return step_state.rejected or (not step_state.done and is_exhausted)
+    is_rejected = step_state.rejected or (step_state.rejected_in_doubt and step.compensation is not None)
+    return is_rejected or (not step_state.done and is_exhausted)
+
+
+def _needs_known_outcome(step: Step, step_state: StepState) -> bool:
+    """Return whether a step was rejected, but may be in effect and cannot be compensated."""
+    return step_state.rejected_in_doubt and step.compensation is None and not step_state.done
 
 
 def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
@@ -429,6 +458,9 @@ def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
     The saga compensates if that is still safe. Otherwise it is parked for an operator.
     """
     step_state = state.step_state(step.name)
+    if _needs_known_outcome(step, step_state):
+        cause = step_state.message or step_state.code
+        return Parked(f"step {step.name} was rejected, but an earlier attempt may have taken effect: {cause}")
     is_pivot_rejected = step.kind is StepKind.PIVOT and step_state.rejected
     if is_pivot_rejected or state.phase is SagaPhase.RUNNING:
         return UndoDecided(step.name, step_state.code, step_state.message)
@@ -479,13 +511,15 @@ def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:
     """Return whether a saga step may have taken effect and still has to be compensated.
 
     A step whose outcome is unknown is compensated, because participants safely ignore the compensation of an action
-    that never ran. A rejected step is not. Neither is a step whose attempts were all unavailable: it had no effect, and
-    its participant may be down for long. The first group counts as applied, because its compensation closes a record
-    that existed before the saga ran.
+    that never ran. This includes a step that was rejected after such an attempt, or after a takeover. A step whose
+    attempts were all unavailable or rejected is not: it had no effect, and its participant may be down for long. Unless
+    it is rejected, the first group counts as applied, because its compensation closes a record that existed before the
+    saga ran.
     """
     step_state = state.step_state(step.name)
-    may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or step in saga.groups()[0]
-    return step.compensation is not None and may_be_applied and not step_state.rejected and not step_state.undone
+    closes_record = step in saga.groups()[0] and not step_state.rejected
+    may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or closes_record
+    return step.compensation is not None and may_be_applied and not step_state.undone
 
 
 def _undo_action(step: Step, step_state: StepState) -> UndoStepInstruction:

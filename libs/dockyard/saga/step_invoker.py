@@ -47,7 +47,7 @@ class SagaParticipant(Protocol):
         action, the action must not be applied.
 
         Raises:
-            RejectedError: If the participant rejects the command.
+            RejectedError: If the participant rejects the command. `is_stored` tells if that holds for all attempts.
             UnavailableError: If the command had no effect and can be retried.
             InDoubtError: If the command may have taken effect.
         """
@@ -89,9 +89,8 @@ class StepInvoker:
             result = await self._call(instance, state, step, step.do, context)
         except RejectedError as rejection:
             self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
-            return StepRejected(step.name, rejection.code, _escape_nul(rejection.message))
+            return StepRejected(step.name, rejection.code, _escape_nul(rejection.message), rejection.is_stored)
         except DockyardError as error:
-            # Only a rejection is final. Any other error is retried.
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
             return StepFailed(step.name, attempt, kind, _escape_nul(message))

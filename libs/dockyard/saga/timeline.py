@@ -1,6 +1,6 @@
 """Human-readable descriptions of a saga's log, its status and the step that it is waiting for."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
@@ -52,7 +52,8 @@ class TimelineEvent:
 
 def to_events(records: Sequence[LogRecord]) -> list[TimelineEvent]:
     """Convert a saga's log records to human-readable timeline events, in the same order."""
-    return [TimelineEvent(record.at, *_describe_entry(record.entry)) for record in records]
+    rejections = {record.entry.step: record.entry for record in records if isinstance(record.entry, StepRejected)}
+    return [TimelineEvent(record.at, *_describe_entry(record.entry, rejections)) for record in records]
 
 
 def saga_events(saga: StoredSaga) -> list[TimelineEvent]:
@@ -118,7 +119,7 @@ def _describe_action(action: ExecutorInstruction) -> str:
             return "a saga log write"
 
 
-def _describe_entry(entry: AnyLogEntry) -> tuple[str, str, int, str]:
+def _describe_entry(entry: AnyLogEntry, rejections: Mapping[str, StepRejected]) -> tuple[str, str, int, str]:
     """Return the (description, step, attempt, detail) of the timeline event for a saga log entry."""
     match entry:
         case Started():
@@ -135,6 +136,8 @@ def _describe_entry(entry: AnyLogEntry) -> tuple[str, str, int, str]:
             return f"pivot reached: {step}", step, 0, "if this step succeeds, the saga will not be compensated"
         case UndoDecided(step=step, code=code, message=message):
             return f"compensation started: {code}", step, 0, message
+        case UndoDone(step=step) if step in rejections:
+            return _describe_undone_rejection(rejections[step])
         case UndoDone(step=step, result=result):
             return f"{step} compensated", step, 0, _format_result(result)
         case UndoFailed(step=step, attempt=attempt, message=message):
@@ -151,6 +154,14 @@ def _describe_entry(entry: AnyLogEntry) -> tuple[str, str, int, str]:
             return f"closed by {operator}", "", 0, justification
         case Ended(outcome=outcome):
             return f"saga ended: {outcome}", "", 0, ""
+
+
+def _describe_undone_rejection(rejection: StepRejected) -> tuple[str, str, int, str]:
+    """Describe the compensation of a rejected step, without claiming that the step had an effect."""
+    step = rejection.step
+    if rejection.is_stored:
+        return f"{step} needed no compensation", step, 0, "no attempt took effect"
+    return f"{step} compensated as a precaution", step, 0, "an attempt before the rejection may have taken effect"
 
 
 def _format_result(result: Any) -> str:

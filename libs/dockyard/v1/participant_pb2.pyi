@@ -209,7 +209,7 @@ Global___Result: _TypeAlias = Result  # noqa: Y015
 
 @_typing.final
 class Rejection(_message.Message):
-    """A final business rejection. Retrying the command returns the same result."""
+    """A refusal of the command: a business rejection, or an error such as an invalid request. This attempt had no effect."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -236,9 +236,14 @@ class Rejection(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    STORED_FIELD_NUMBER: _builtins.int
     code: _builtins.str
     """A stable code in kebab case, such as "no-rooms-left"."""
     message: _builtins.str
+    stored: _builtins.bool
+    """True if the rejection is stored under the command's idempotency key, so that no attempt has taken effect and none
+    will. If false, an earlier attempt may have taken effect, or may still do so.
+    """
     @_builtins.property
     def details(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -247,10 +252,11 @@ class Rejection(_message.Message):
         code: _builtins.str = ...,
         message: _builtins.str = ...,
         details: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        stored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "details", b"details", "message", b"message"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "details", b"details", "message", b"message", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,7 +13,7 @@ from dockyard import Action, RejectedError, Service, ServiceSettings, Topic, Tra
 from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
 from dockyard.choreography.runner import CompensationRejectedError
 from dockyard.db import migrate
-from dockyard.errors import StartupError
+from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
 from dockyard.participant.barrier import BarrierKey, Operation
 from dockyard.participant.pending_outcomes import OutcomeListeners, Pending
 from dockyard.participant.registered_action import RegisteredAction
@@ -144,6 +144,24 @@ async def test_a_compensation_that_arrives_first_wins(hotels: Hotels) -> None:
     await hotels.deliver(("a", TripAborted()), ("a", TripRequested()))
     assert hotels.effects == []
     assert await hotels.outcomes() == ["a freed None", "a already-compensated"]
+
+
+async def test_an_invalid_duplicate_of_an_applied_action_publishes_no_rejection(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripRequested()))
+    with pytest.raises(IdempotencyKeyReusedError):
+        await hotels.deliver(("a", TripRequested(rooms=0)))
+    assert await hotels.outcomes() == ["a reserved for 100"]
+
+
+async def test_an_action_that_was_reported_as_invalid_never_runs_later(hotels: Hotels) -> None:
+    hotels.errors["a"] = InvalidRequestError("this release knows no such room")
+    await hotels.deliver(("a", TripRequested()), ("b", TripRequested(rooms=0)), ("b", TripRequested(rooms=0)))
+    hotels.errors.clear()
+    await hotels.deliver(("a", TripRequested()))
+    with pytest.raises(IdempotencyKeyReusedError):
+        await hotels.deliver(("b", TripRequested()))
+    assert hotels.effects == []
+    assert sorted(await hotels.outcomes()) == ["a invalid-request"] * 2 + ["b invalid-request"] * 2
 
 
 async def test_a_late_event_starts_no_action_but_still_compensates(hotels: Hotels) -> None:

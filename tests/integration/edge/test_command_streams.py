@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
+from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, RejectedError, UnavailableError
 from dockyard.grpc import multiplexer as grpc_multiplexer
 from dockyard.grpc import server
 from dockyard.grpc.client import create_channel
@@ -371,3 +371,23 @@ async def test_stream_opened_during_shutdown_is_closed() -> None:
     bounded: Any = streams.wrap_handler("test", handler, bytes)
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         await bounded.stream_stream(no_requests(), FakeServicerContext())
+
+
+@pytest.mark.parametrize(("error", "responses"), [(RejectedError("no"), 0), (UnavailableError("stopping"), 1)])
+async def test_status_of_a_stream_does_not_prove_that_its_commands_had_no_effect(
+    error: DockyardError, responses: int
+) -> None:
+    class FailingServicer(ParticipantServicer):
+        async def Execute(self, requests: Any, context: Any) -> None:  # type: ignore[override]
+            await anext(aiter(requests))
+            for _ in range(responses):
+                await context.write(participant_pb2.ExecuteResponse())
+            raise error
+
+    hotels = EchoParticipant()
+    async with serve_grpc(PARTICIPANT_SERVICE, FailingServicer(hotels.execute, hotels.read_trail, CLOCK).add_to) as (
+        _,
+        peer,
+    ):
+        with pytest.raises(StreamLostError):
+            await send_commands(make_multiplexer(peer), "a")

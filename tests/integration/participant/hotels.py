@@ -73,6 +73,8 @@ async def _reserve(tx: Transaction, phase: str, request: Rooms) -> Reservation:
         raise ZeroDivisionError
     if request.fault == "wrong-type":
         return request  # type: ignore[return-value]
+    if request.fault == "invalid-result":
+        return Reservation(hotel.name, "one")  # type: ignore[arg-type]
     if hotel.free < 0 and request.fault != "unchecked":
         raise RejectedError("the hotel is full", code="full", details={"hotel": hotel.name})
     return Reservation(hotel.name, request.count, hotel.free)

@@ -2,6 +2,11 @@
 
 from tests.mutants.mutant import Mutant
 
+STATE_MACHINE = "tests/unit/saga/test_state_machine.py"
+UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py"
+CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
+COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
+
 MUTANTS = (
     Mutant(
         "an outage before the pivot uses up attempts despite the outage wait",
@@ -65,6 +70,85 @@ MUTANTS = (
         "may_be_applied = step_state.done or step_state.in_doubt or",
         "may_be_applied = step_state.done or",
         ("tests/unit/saga/test_state_machine.py::test_exhausted_in_doubt_step_is_compensated_too",),
+    ),
+    Mutant(
+        "a step that is rejected after an attempt in doubt is not compensated",
+        "libs/dockyard/saga/state_machine.py",
+        "may_be_applied and not step_state.undone",
+        "may_be_applied and not (step_state.undone or step_state.rejected_in_doubt)",
+        (f"{STATE_MACHINE}::test_rejected_step_is_compensated_if_an_earlier_attempt_may_have_taken_effect",),
+    ),
+    Mutant(
+        "a rejection that was not stored is trusted after a takeover",
+        "libs/dockyard/saga/state_machine.py",
+        "if before.in_doubt or state.log_may_lag:",
+        "if before.in_doubt:",
+        (f"{STATE_MACHINE}::test_step_without_a_compensation_is_retried_and_parked_after_an_unstored_rejection",),
+    ),
+    Mutant(
+        "a rejection that was not stored is trusted after an attempt in doubt",
+        "libs/dockyard/saga/state_machine.py",
+        "if before.in_doubt or state.log_may_lag:",
+        "if state.log_may_lag:",
+        (f"{STATE_MACHINE}::test_step_without_a_compensation_is_retried_and_parked_after_an_unstored_rejection",),
+    ),
+    Mutant(
+        "a saga compensates although a rejected step without a compensation may be in effect",
+        "libs/dockyard/saga/state_machine.py",
+        "    if _needs_known_outcome(step, step_state):\n        cause",
+        "    if False:\n        cause",
+        (f"{STATE_MACHINE}::test_step_without_a_compensation_is_retried_and_parked_after_an_unstored_rejection",),
+    ),
+    Mutant(
+        "a stored rejection of a pivot in doubt parks the saga",
+        "libs/dockyard/saga/state_machine.py",
+        "message=message, is_stored=False)",
+        "message=message)",
+        (f"{STATE_MACHINE}::test_step_without_a_compensation_fails_the_saga_if_no_attempt_took_effect",),
+    ),
+    Mutant(
+        "a participant reports every rejection as stored",
+        "libs/dockyard/participant/grpc_command_execution.py",
+        "isinstance(error, RejectedError) and error.is_stored",
+        "True",
+        (f"{UNSTORED_REJECTIONS}::test_step_without_a_compensation_waits_for_an_operator",),
+    ),
+    Mutant(
+        "a participant reports no rejection as stored",
+        "libs/dockyard/participant/results.py",
+        "details=outcome.details, is_stored=True",
+        "details=outcome.details",
+        (f"{UNSTORED_REJECTIONS}::test_stored_rejection_of_the_pivot_fails_the_saga",),
+    ),
+    Mutant(
+        "a resent command's rejection hides its first call",
+        "libs/dockyard/saga/remote_participant.py",
+        "if is_unstored_rejection or isinstance",
+        "if isinstance",
+        (
+            "tests/unit/saga/test_remote_participant.py::test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored",
+        ),
+    ),
+    Mutant(
+        "a result that cannot be decoded is reported as a rejection",
+        "libs/dockyard/participant/results.py",
+        "except InvalidRequestError as error:",
+        "except () as error:",
+        (f"{UNSTORED_REJECTIONS}::test_result_that_cannot_be_decoded_is_not_a_rejection",),
+    ),
+    Mutant(
+        "a choreography publishes a rejection without asking the barrier",
+        "libs/dockyard/choreography/runner.py",
+        "        if not isinstance(rule, ActionRule):\n            return RejectedError",
+        "        if True:\n            return RejectedError",
+        (f"{CHOREOGRAPHY}::test_an_invalid_duplicate_of_an_applied_action_publishes_no_rejection",),
+    ),
+    Mutant(
+        "a stream's status counts as proof that its commands did not run",
+        "libs/dockyard/grpc/multiplexer.py",
+        "if has_responded or isinstance(translated, InDoubtError | RejectedError):",
+        "if isinstance(translated, InDoubtError):",
+        (f"{COMMAND_STREAMS}::test_status_of_a_stream_does_not_prove_that_its_commands_had_no_effect",),
     ),
     Mutant(
         "an operator can skip the pivot",

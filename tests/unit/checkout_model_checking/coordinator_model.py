@@ -62,7 +62,7 @@ from tests.unit.checkout_model_checking.participant_model import (
 )
 
 CHECKOUT, CANCELLATION = 0, 1
-PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
+PARKED = frozenset({SagaPhase.PARKED_RUNNING, SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
 STOPPED = PARKED | {SagaPhase.ENDED}
 
 
@@ -164,7 +164,33 @@ class CoordinatorModel:
                         "the coordinator sends its commands",
                         self._record_results(node._replace(sent=node.sent | bits), saga_index, index, calling),
                     )
+                    if node.budget.unstored_rejections:
+                        yield from self._unstored_rejections(
+                            node._replace(sent=node.sent | bits), saga_index, index, calling
+                        )
         yield from self._crash_steps(node, saga_index, index)
+
+    def _unstored_rejections(
+        self, node: CoordinatorModelState, saga_index: int, index: int, run: CoordinatorRunState
+    ) -> Iterator[tuple[str, CoordinatorModelState]]:
+        """Yield the states in which a participant rejects an action before its barrier, as for an invalid request.
+
+        The attempt has no effect, so it takes the place of one that was not sent.
+        """
+        saga, budget = self._sagas[saga_index], node.budget
+        assert saga is not None
+        spent = node._replace(budget=budget._replace(unstored_rejections=budget.unstored_rejections - 1))
+        for call_index, action in enumerate(self._attempts(saga_index, run.call_state)):
+            is_remote_action = isinstance(action, RunStepInstruction) and isinstance(
+                saga.step(action.step).do, RemoteCall
+            )
+            if is_remote_action and run.calls[call_index] != WAITING:
+                calling = replace_run(spent, saga_index, index, run)
+                entry = StepRejected(action.step, "rejected", "no")
+                yield (
+                    f"{action.step} is rejected, and the rejection is not stored",
+                    self._receive_result(calling, saga_index, index, call_index, entry),
+                )
 
     def _log_step(
         self, node: CoordinatorModelState, saga_index: int, index: int, action: WriteLogInstruction
@@ -309,7 +335,7 @@ class CoordinatorModel:
         action = self._attempts(saga_index, run.call_state)[call_index]
         if isinstance(action, UndoStepInstruction):
             return UndoDone(action.step) if result == DONE else UndoFailed(action.step, action.attempt, "failed")
-        return StepDone(action.step) if result == DONE else StepRejected(action.step, "rejected", "no")
+        return StepDone(action.step) if result == DONE else StepRejected(action.step, "rejected", "no", is_stored=True)
 
     def _timeout_entry(self, saga_index: int, run: CoordinatorRunState, call_index: int) -> AnyLogEntry:
         action = self._attempts(saga_index, run.call_state)[call_index]

@@ -19,6 +19,7 @@ class FaultBudget(NamedTuple):
     rivals: int = 0
     cancels: int = 0
     resumes: int = 0
+    unstored_rejections: int = 0
 
 
 class CoordinatorRunState(NamedTuple):

@@ -97,6 +97,16 @@ def test_invariants_hold_with_retries(report: StateCountReporter) -> None:
     assert {"confirmed", "rejected"} <= set(result.ends)
 
 
+@pytest.mark.parametrize(
+    "coordination", ["orchestrated", *(pytest.param(name, marks=pytest.mark.sweep) for name in ("tcc", "two-phase"))]
+)
+def test_invariants_hold_when_a_rejection_is_not_stored(coordination: str, report: StateCountReporter) -> None:
+    saga, budget = with_one_attempt(COORDINATION_MODES[coordination]), FaultBudget(crashes=1, unstored_rejections=1)
+    result = explore(CoordinatorModel(saga, None, budget, ProtocolOverrides()))
+    report(f"{coordination} {_budget_label(budget)}, one attempt", result)
+    assert {"confirmed", "rejected"} <= set(result.ends)
+
+
 def test_checkout_cancelled_at_the_start_finalises_its_order() -> None:
     result = explore(CoordinatorModel(ORCHESTRATED, None, FaultBudget(cancels=1), ProtocolOverrides()))
     assert set(result.ends) == {"confirmed", "rejected", "cancelled", "parked"}

@@ -63,7 +63,7 @@ def test_participant_gets_the_address_of_its_coordinator(tmp_path: Path) -> None
 
 def test_default_ports_avoid_the_internal_ports_of_other_services(tmp_path: Path) -> None:
     system = load(tmp_path, "".join(f"[services.s{number}]\n" for number in range(25)))
-    assert len({port for service in system.services.values() for port in service.ports}) == 25 * 5
+    assert len({port for service in system.services.values() for port in service.ports}) == 25 * 4
 
 
 def test_callers_come_first_and_a_cycle_is_one_group(tmp_path: Path) -> None:

@@ -1,7 +1,7 @@
 """Model checker that explores every execution of a small saga and checks its invariants.
 
-It covers every result of every call, crashes, a competing coordinator, cancel requests, delayed commands, and admin
-actions on a parked saga.
+It covers every result of every call, crashes, a competing coordinator, cancel requests, delayed commands, rejections
+that were not stored, and admin actions on a parked saga.
 
 A node of the state graph consists of the durable log, the memory of each running coordinator, and the state of each
 participant. Coordinators follow the saga state machine, and participants follow the idempotency barrier's contract. A
@@ -17,7 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from dockyard.saga import state_machine
-from dockyard.saga.definition import SagaPlan, StepKind
+from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, StepKind
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -43,7 +43,9 @@ from dockyard.saga.state_machine import (
 )
 
 DONE, REJECTED, SUSPENDED = "done", "rejected", "suspended"
-PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
+# The code of a rejection that does not come from the barrier, and so says nothing about other attempts.
+UNSTORED = "invalid-request"
+PARKED = frozenset({SagaPhase.PARKED_RUNNING, SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
 
 
 class ModelledParticipantState(NamedTuple):
@@ -88,6 +90,7 @@ class FaultBudget(NamedTuple):
     skips: int = 0
     forced: int = 0
     outages: int = 0
+    unstored_rejections: int = 0
 
 
 NO_FAULTS = FaultBudget()
@@ -190,6 +193,10 @@ class SagaModelChecker:
             else:
                 for participants, entry in self._attempt_outcomes(node.participants, todo[0]):
                     budget = node.budget
+                    if isinstance(entry, StepRejected) and not entry.is_stored:
+                        if not budget.unstored_rejections:
+                            continue
+                        budget = budget._replace(unstored_rejections=budget.unstored_rejections - 1)
                     if self._is_outage(coordinator, entry):
                         if not budget.outages:
                             continue
@@ -262,7 +269,7 @@ class SagaModelChecker:
         unable to take effect later.
         """
         effect = node.participants[self._names.index(step)]
-        if phase is SagaPhase.PARKED_COMMITTING:
+        if phase is not SagaPhase.PARKED_COMPENSATING:
             return effect.is_applied
         return not effect.is_applied and (bool(effect.row) or not (effect.late or node.coordinators))
 
@@ -320,6 +327,7 @@ class SagaModelChecker:
                     yield done, msgspec.structs.replace(in_doubt, kind=FaultKind.NO_RESPONSE)
         if self.faults:
             yield participants, StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "closed")
+            yield participants, StepRejected(action.step, UNSTORED, "no")
             yield _replace_item(participants, index, participants[index]._replace(late=True)), in_doubt
 
     def _do(self, participants: ModelledParticipantStates, index: int) -> Iterator[ModelledParticipantStates]:
@@ -349,14 +357,30 @@ class SagaModelChecker:
             case SagaPhase.ENDED if log.outcome == state_machine.FORCED:
                 pass  # A forced close guarantees nothing about the effects.
             case SagaPhase.ENDED:
-                self._expect(not any(applied), "compensated, but an effect remains", node)
-                waiting = any(effect.late and not effect.row for effect in node.participants)
+                effects = self._effects_to_reverse(node, log)
+                self._expect(
+                    not any(effect.is_applied for effect in effects), "compensated, but an effect remains", node
+                )
+                waiting = any(effect.late and not effect.row for effect in effects)
                 self._expect(not waiting, "compensated, but a delayed action can still take effect", node)
-            case SagaPhase.PARKED_COMMITTING | SagaPhase.PARKED_COMPENSATING:
+            case phase if phase in PARKED:
                 self._expect(bool(log.parked), "parked without a reason", node)
             case _:
                 raise InvariantViolationError(f"the saga stopped without ending or parking: {self._describe(node)}")
         self.end_states.add((log.outcome or "parked", applied))
+
+    def _effects_to_reverse(self, node: ModelCheckerNode, log: SagaState) -> list[ModelledParticipantState]:
+        """Return the steps that must have no effect once the saga is compensated.
+
+        A step that is declared without a compensation may keep its effect, unless the saga failed by its rejection.
+        """
+        assert log.undo is not None
+        rejected_step = log.undo.step if log.undo.code in {REJECTED, UNSTORED} else ""
+        return [
+            effect
+            for step, effect in zip(self.saga.steps, node.participants, strict=True)
+            if step.undo is not NOTHING_TO_UNDO or step.name == rejected_step
+        ]
 
     def _expect(self, condition: bool, message: str, node: ModelCheckerNode) -> None:
         if not condition:
@@ -406,7 +430,7 @@ def _undo(effect: ModelledParticipantState) -> ModelledParticipantState:
 
 
 def _result_entry(step: str, effect: ModelledParticipantState) -> AnyLogEntry:
-    return StepDone(step) if effect.row == DONE else StepRejected(step, effect.row, "no")
+    return StepDone(step) if effect.row == DONE else StepRejected(step, effect.row, "no", is_stored=True)
 
 
 def _replace_item(items: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]

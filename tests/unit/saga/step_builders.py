@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from dockyard.saga.definition import CommandFactory, RetryPolicy, SagaCommand, Step, StepKind
+from dockyard.saga.definition import NOTHING_TO_UNDO, CommandFactory, RetryPolicy, SagaCommand, Step, StepKind
 
 
 def command(name: str) -> CommandFactory:
@@ -26,6 +26,10 @@ def step(
         RetryPolicy(attempts_max=undo_attempts),
         group=group,
     )
+
+
+def without_compensation(name: str, attempts: int = 2) -> Step:
+    return Step(name, command(name), NOTHING_TO_UNDO, retry=RetryPolicy(attempts_max=attempts))
 
 
 def pivot(name: str, attempts: int = 2) -> Step:

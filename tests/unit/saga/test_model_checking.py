@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from dockyard.saga import state_machine
 from dockyard.saga.definition import SagaPlan, StepKind
-from dockyard.saga.log_entries import AnyLogEntry, PivotDecided, Resumed, Skipped, TakenOver
+from dockyard.saga.log_entries import AnyLogEntry, PivotDecided, Resumed, Skipped, StepRejected, TakenOver
 from dockyard.saga.state_machine import ExecutorInstruction, SagaPhase, SagaState, WriteLogInstruction
 from tests.unit.saga.model_checker import (
     DONE,
@@ -27,7 +27,7 @@ from tests.unit.saga.model_checker import (
     SagaModelChecker,
     StateMachineOverrides,
 )
-from tests.unit.saga.step_builders import pivot, retriable, step
+from tests.unit.saga.step_builders import pivot, retriable, step, without_compensation
 
 THREE_ATTEMPTS = SagaPlan("three attempts", (step("deduct", attempts=3), pivot("confirm", 3), retriable("notify", 3)))
 TWO_UNDOS = SagaPlan("two undos", (step("deduct", attempts=1), step("charge"), pivot("confirm", 1)))
@@ -40,6 +40,7 @@ PARALLEL = SagaPlan(
 )
 NO_PIVOT = SagaPlan("no pivot", (step("deduct"), retriable("notify")))
 ALL_UNDOABLE = SagaPlan("all undoable", (step("deduct"), step("charge", attempts=1)))
+NO_COMPENSATION = SagaPlan("no compensation", (step("deduct", attempts=1), without_compensation("register")))
 PIVOT_FIRST = SagaPlan("pivot first", (pivot("cancel-booking"), retriable("refund", 1), retriable("restock", 1)))
 
 
@@ -62,6 +63,8 @@ QUICK_CASES = [
     (PIVOT_FIRST, FaultBudget(crashes=1, resumes=1, skips=2, forced=1)),
     (SINGLE_ATTEMPT, FaultBudget(rivals=1, cancels=1)),
     (NO_PIVOT, FaultBudget(crashes=1, cancels=1)),
+    (SHORT, FaultBudget(crashes=1, unstored_rejections=1)),
+    (NO_COMPENSATION, FaultBudget(crashes=1, skips=1, unstored_rejections=1)),
 ]
 SWEEP_CASES = [
     (TWO_UNDOS, FaultBudget(crashes=1, cancels=1)),
@@ -79,6 +82,10 @@ SWEEP_CASES = [
     (PARALLEL, FaultBudget(crashes=1)),
     (ALL_UNDOABLE, FaultBudget(crashes=1, cancels=1)),
     (PIVOT_FIRST, FaultBudget(crashes=1, cancels=1)),
+    (SINGLE_ATTEMPT, FaultBudget(rivals=1, unstored_rejections=1)),
+    (SHORT, FaultBudget(cancels=1, resumes=1, unstored_rejections=2)),
+    (PARALLEL, FaultBudget(crashes=1, unstored_rejections=1)),
+    (NO_COMPENSATION, FaultBudget(cancels=1, resumes=1, forced=1, unstored_rejections=2)),
 ]
 
 
@@ -147,6 +154,15 @@ def _skips_all_steps_at_once(state: SagaState, entry: AnyLogEntry) -> SagaState:
     return replace(after, steps={name: replace(item, done=True, undone=True) for name, item in after.steps.items()})
 
 
+def _trusts_every_rejection(state: SagaState, entry: AnyLogEntry) -> SagaState:
+    return state_machine.apply(state, replace(entry, is_stored=True) if isinstance(entry, StepRejected) else entry)
+
+
+def _never_compensates_a_rejected_step(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+    steps = {name: replace(item, undone=item.undone or item.rejected_in_doubt) for name, item in state.steps.items()}
+    return state_machine.next_actions(saga, replace(state, steps=steps))
+
+
 def _sends_pivot_without_logging(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     match state_machine.next_actions(saga, state):
         case (WriteLogInstruction(entry=PivotDecided()),):
@@ -179,6 +195,7 @@ def _stops_after_cancel(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstr
 
 
 CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
+UNSTORED_REJECTION = FaultBudget(unstored_rejections=1)
 
 
 @pytest.mark.parametrize(
@@ -238,6 +255,14 @@ CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
             SHORT,
             FaultBudget(cancels=1),
             "stopped without ending or parking",
+        ),
+        (StateMachineOverrides(apply=_trusts_every_rejection), SHORT, UNSTORED_REJECTION, "although the pivot is done"),
+        (StateMachineOverrides(apply=_trusts_every_rejection), NO_COMPENSATION, UNSTORED_REJECTION, "compensated, but"),
+        (
+            StateMachineOverrides(next_actions=_never_compensates_a_rejected_step),
+            SHORT,
+            UNSTORED_REJECTION,
+            "compensated, but",
         ),
         (
             StateMachineOverrides(logs_takeover=False),

@@ -358,6 +358,23 @@ async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
     assert type(task.result()) is InDoubtError
 
 
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("repetition", ["resent", "hedged"])
+async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(repetition: str, is_stored: bool) -> None:
+    server = FakeParticipantServer(participant_pb2.Result(rejection=participant_pb2.Rejection(stored=is_stored)))
+    rejection = await server.execute("do immediate")
+    assert isinstance(rejection, RejectedError) and rejection.is_stored == is_stored
+    server.failures = [StreamLostError("the peer closed the stream")] if repetition == "resent" else []
+    server.gate.clear()
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(server.execute("do immediate"))
+        await run_until_idle()
+        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
+        await run_until_idle()
+        server.gate.set()
+    assert isinstance(task.result(), RejectedError if is_stored else InDoubtError)
+
+
 async def yield_to_loop() -> None:
     """Yield to the event loop a few times, so that ready tasks can run."""
     for _ in range(5):

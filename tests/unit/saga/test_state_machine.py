@@ -2,6 +2,7 @@
 
 from typing import get_args
 
+import msgspec
 import pytest
 
 from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaPlan, Step
@@ -33,11 +34,12 @@ from dockyard.saga.state_machine import (
     UndoStepInstruction,
     WriteLogInstruction,
     apply,
+    current_step,
     fold,
     next_actions,
     skippable_steps,
 )
-from tests.unit.saga.step_builders import command, pivot, retriable, step
+from tests.unit.saga.step_builders import command, pivot, retriable, step, without_compensation
 
 SagaLogEntries = list[AnyLogEntry]
 
@@ -65,6 +67,7 @@ LOGS: dict[SagaPhase, tuple[AnyLogEntry, ...]] = {
     SagaPhase.RUNNING: (Started(),),
     SagaPhase.COMMITTING: COMMITTING,
     SagaPhase.COMPENSATING: (Started(), UndoDecided("deduct", "out-of-stock", "")),
+    SagaPhase.PARKED_RUNNING: (Started(), Parked("stuck")),
     SagaPhase.PARKED_COMMITTING: (*COMMITTING, Parked("stuck")),
     SagaPhase.PARKED_COMPENSATING: (Started(), UndoDecided("deduct", "out-of-stock", ""), Parked("stuck")),
     SagaPhase.ENDED: (Started(), Ended("completed")),
@@ -218,7 +221,7 @@ def test_a_cancel_request_is_honoured_while_the_pivot_certainly_failed() -> None
 def test_a_cancel_request_waits_while_the_pivot_is_in_doubt() -> None:
     log: SagaLogEntries = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), CancelRequested("late")]
     assert actions_after(*log) == (RunStepInstruction("confirm", 2, 0.1),)
-    assert actions_after(*log, StepRejected("confirm", "cancelled", "")) == (
+    assert actions_after(*log, StepRejected("confirm", "cancelled", "", is_stored=True)) == (
         WriteLogInstruction(UndoDecided("confirm", "cancelled", "")),
     )
 
@@ -331,7 +334,9 @@ def test_skipping_a_finished_step_raises() -> None:
         fold([*PARKED_AFTER_RETRIES, Skipped("deduct", "ops", "", "")])
 
 
-@pytest.mark.parametrize("phase", [SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING])
+@pytest.mark.parametrize(
+    "phase", [SagaPhase.PARKED_RUNNING, SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING]
+)
 def test_forced_end_is_terminal(phase: SagaPhase) -> None:
     state = fold([*LOGS[phase], ForceClosed("ops", "cannot be fixed")])
     assert (state.phase, state.outcome, state.parked) == (SagaPhase.ENDED, "forced", None)
@@ -347,7 +352,7 @@ def test_pivot_rejected_after_resume_starts_compensation() -> None:
     ]
     log += [Resumed("ops", "compensate"), TakenOver("run_2")]
     assert actions_after(*log) == (RunStepInstruction("confirm", 1, 0),)
-    rejected: SagaLogEntries = [*log, StepRejected("confirm", "compensated-by-operator", "")]
+    rejected: SagaLogEntries = [*log, StepRejected("confirm", "compensated-by-operator", "", is_stored=True)]
     assert actions_after(*rejected) == (WriteLogInstruction(UndoDecided("confirm", "compensated-by-operator", "")),)
 
 
@@ -394,7 +399,7 @@ def test_takeover_compensates_steps_after_a_rejected_step() -> None:
     log: SagaLogEntries = [Started(), TakenOver("run_2"), StepRejected("deduct", "already-compensated", "")]
     log.append(UndoDecided("deduct", "already-compensated", ""))
     assert actions_after(*log) == (UndoStepInstruction("charge", 1, 0),)
-    assert actions_after(*log, UndoDone("charge")) == (WriteLogInstruction(Ended("compensated")),)
+    assert actions_after(*log, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 def test_saga_cancelled_at_the_start_still_runs_its_first_step() -> None:
@@ -455,3 +460,107 @@ def test_saga_without_a_pivot_decides_before_its_first_retriable_step() -> None:
 
 def test_initial_state_starts_with_the_first_step() -> None:
     assert next_actions(CHECKOUT, SagaState()) == (RunStepInstruction("deduct", 1, 0),)
+
+
+DOUBTS = ["in-doubt", "no-response", "takeover"]
+REGISTRATION = SagaPlan("registration", (step("deduct"), without_compensation("register", 3), pivot("confirm")))
+
+
+def doubt(name: str, cause: str) -> AnyLogEntry:
+    """Return an entry after which an attempt of the step may have taken effect."""
+    return TakenOver("run_2") if cause == "takeover" else failed(name, 1, FaultKind(cause))
+
+
+def reject_until_stuck(saga: SagaPlan, log: SagaLogEntries, name: str) -> int:
+    """Add an unstored rejection for every attempt that the saga makes, and return their number."""
+    count = 0
+    while isinstance(actions_after(*log, saga=saga)[0], RunStepInstruction):
+        log.append(StepRejected(name, "idempotency-key-reused", "another request"))
+        count += 1
+        assert count <= saga.step(name).retry.attempts_max
+    return count
+
+
+def parked_in_doubt(name: str) -> Parked:
+    return Parked(f"step {name} was rejected, but an earlier attempt may have taken effect: another request")
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("cause", DOUBTS)
+def test_rejected_step_is_compensated_if_an_earlier_attempt_may_have_taken_effect(cause: str, is_stored: bool) -> None:
+    log: SagaLogEntries = [
+        Started(),
+        StepDone("deduct"),
+        doubt("charge", cause),
+        StepRejected("charge", "no", "", is_stored),
+    ]
+    decision = UndoDecided("charge", "no", "")
+    assert actions_after(*log) == (WriteLogInstruction(decision),)
+    assert actions_after(*log, decision) == (UndoStepInstruction("charge", 1, 0),)
+
+
+def test_rejected_first_step_is_compensated_only_after_an_attempt_in_doubt() -> None:
+    rejected: SagaLogEntries = [StepRejected("deduct", "no", ""), UndoDecided("deduct", "no", "")]
+    assert actions_after(Started(), failed("deduct", 1), *rejected) == (WriteLogInstruction(Ended("compensated")),)
+    assert actions_after(Started(), doubt("deduct", "in-doubt"), *rejected) == (UndoStepInstruction("deduct", 1, 0),)
+
+
+def test_parallel_step_that_is_rejected_in_doubt_is_compensated_with_its_group() -> None:
+    saga = SagaPlan("checkout", (step("check"), step("deduct", group="g"), step("hold", group="g")))
+    log: SagaLogEntries = [Started(), StepDone("check"), failed("deduct", 1), doubt("hold", "in-doubt")]
+    log += [StepRejected("deduct", "no", ""), StepRejected("hold", "no", ""), UndoDecided("deduct", "no", "")]
+    assert actions_after(*log, saga=saga) == (UndoStepInstruction("hold", 1, 0),)
+
+
+@pytest.mark.parametrize("cause", DOUBTS)
+@pytest.mark.parametrize(
+    ("saga", "before", "name"),
+    [
+        (CHECKOUT, COMMITTING, "confirm"),
+        (CHECKOUT, (*COMMITTING, StepDone("confirm")), "notify"),
+        (REGISTRATION, (Started(), StepDone("deduct")), "register"),
+    ],
+)
+def test_step_without_a_compensation_is_retried_and_parked_after_an_unstored_rejection(
+    saga: SagaPlan, before: SagaLogEntries, name: str, cause: str
+) -> None:
+    log: SagaLogEntries = [*before, doubt(name, cause)]
+    assert reject_until_stuck(saga, log, name) >= saga.step(name).retry.attempts_max - 1
+    assert actions_after(*log, saga=saga) == (WriteLogInstruction(parked_in_doubt(name)),)
+    log += [parked_in_doubt(name), Resumed("ops", "rolled back")]
+    assert actions_after(*log, saga=saga) == (RunStepInstruction(name, 1, 0),)
+    assert current_step(saga, fold([*log, StepDone(name)])) != name
+
+
+@pytest.mark.parametrize(
+    ("saga", "before", "name"),
+    [(CHECKOUT, COMMITTING, "confirm"), (REGISTRATION, (Started(), StepDone("deduct")), "register")],
+)
+def test_step_without_a_compensation_fails_the_saga_if_no_attempt_took_effect(
+    saga: SagaPlan, before: SagaLogEntries, name: str
+) -> None:
+    unstored, stored = StepRejected(name, "no", ""), StepRejected(name, "no", "", is_stored=True)
+    compensation = (WriteLogInstruction(UndoDecided(name, "no", "")),)
+    assert actions_after(*before, unstored, saga=saga) == compensation
+    assert actions_after(*before, unstored, TakenOver("run_2"), saga=saga) == compensation
+    assert actions_after(*before, TakenOver("run_2"), unstored, stored, saga=saga) == compensation
+
+
+def test_cancel_request_waits_while_a_rejected_pivot_is_in_doubt() -> None:
+    log: SagaLogEntries = [*COMMITTING, TakenOver("run_2"), StepRejected("confirm", "no", ""), CancelRequested("late")]
+    assert actions_after(*log) == (RunStepInstruction("confirm", 2, 0.1),)
+
+
+def test_only_the_stuck_step_of_a_saga_parked_before_its_pivot_is_skippable() -> None:
+    log: SagaLogEntries = [Started(), StepDone("deduct"), TakenOver("run_2")]
+    reject_until_stuck(REGISTRATION, log, "register")
+    log.append(parked_in_doubt("register"))
+    assert skippable_steps(REGISTRATION, fold(log)) == ("register",)
+    log.append(Skipped("register", "ops", "it is registered", "ticket 7"))
+    assert actions_after(*log, saga=REGISTRATION) == (WriteLogInstruction(PivotDecided("confirm")),)
+
+
+def test_rejection_in_an_older_log_counts_as_not_stored() -> None:
+    stored = b'{"type": "StepRejected", "step": "confirm", "code": "no", "message": ""}'
+    rejection = msgspec.json.decode(stored, type=StepRejected)
+    assert actions_after(*COMMITTING, TakenOver("run_2"), rejection) == (RunStepInstruction("confirm", 2, 0.1),)

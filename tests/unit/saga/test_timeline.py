@@ -93,6 +93,15 @@ def test_every_entry_type_maps_to_a_timeline_event() -> None:
         assert event.detail.startswith(detail)
 
 
+@pytest.mark.parametrize(
+    ("is_stored", "description"),
+    [(True, "deduct needed no compensation"), (False, "deduct compensated as a precaution")],
+)
+def test_compensation_of_a_rejected_step_claims_no_effect(is_stored: bool, description: str) -> None:
+    log = records(StepRejected("deduct", "no", "", is_stored), UndoDone("deduct"), UndoDone("hold"))
+    assert [event.description for event in timeline.to_events(log)[1:]] == [description, "hold compensated"]
+
+
 def test_step_result_is_shown_as_the_event_detail() -> None:
     (event,) = timeline.to_events(records(StepDone("deduct", {"lot": 7, "shelf": "b"})))
     assert event.detail == "lot=7 shelf=b"

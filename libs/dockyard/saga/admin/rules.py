@@ -19,12 +19,13 @@ from dockyard.saga.calls import Decision, LocalCall, RemoteCall
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import Step, StepKind
 from dockyard.saga.log import StoredSaga
-from dockyard.saga.log_entries import ForceClosed, Resumed, Skipped
+from dockyard.saga.log_entries import CancelRequested, ForceClosed, Resumed, Skipped
 from dockyard.saga.run import Failure
 from dockyard.saga.state_machine import SagaPhase, SagaState, fold, skippable_steps
 from dockyard.saga.timeline import describe_wait_since
 
 COMPENSATED_BY_OPERATOR = "compensated-by-operator"
+OPERATOR_ABORT = Failure(COMPENSATED_BY_OPERATOR, "aborted by an operator")
 FORCE_CLOSED = "force-closed"
 
 
@@ -124,6 +125,15 @@ def decide_log_entry(
             if not request.force:
                 _require_no_outstanding_steps(target, decision)
             return ForceClosed(operator, justification)
+
+
+def list_preceding_entries(request: OperatorRequest, target: SagaTarget) -> list[CancelRequested]:
+    """Return the log entries to write before the one that records an operator's action.
+
+    A saga that is parked before its pivot would not reach the pivot when resumed, so its log must show the abort.
+    """
+    is_needed = request.action_type is OperatorActionType.COMPENSATE and target.state.phase is SagaPhase.PARKED_RUNNING
+    return [CancelRequested(OPERATOR_ABORT.message, OPERATOR_ABORT.code)] if is_needed else []
 
 
 def _require_abortable(target: SagaTarget, decision: Decision) -> None:

@@ -35,7 +35,7 @@ from dockyard.saga.local_steps import LocalWork, run_local_calls
 from dockyard.saga.log import ENDED, LogAppendRequest, LogConflictError, LogRecord, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Skipped
 from dockyard.saga.postgres_log import append_records
-from dockyard.saga.run import Failure, transaction_id_of
+from dockyard.saga.run import transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime, participants_of
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
@@ -206,13 +206,13 @@ class TransactionAdmin:
         decision = Decision(row.decision)
         entry = rules.decide_log_entry(request, target, decision)
         if entry is not None:
-            await _append_entry(tx, target.stored, entry)
+            await _append_entries(tx, target.stored, [*rules.list_preceding_entries(request, target), entry])
         elif row.status != target.stored.status:
             raise _concurrent_update_error()
         if isinstance(entry, Skipped):
             return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
         if request.action_type is OperatorActionType.COMPENSATE:
-            await self._runtime.abort(tx, saga_id, Failure(rules.COMPENSATED_BY_OPERATOR, "aborted by an operator"))
+            await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT)
         if request.action_type is OperatorActionType.CLOSE:
             await _close(tx, request, target, decision)
             tx.after_commit(partial(self._runtime.announce_close, saga_id))
@@ -282,10 +282,10 @@ class TransactionAdmin:
         )
 
 
-async def _append_entry(tx: Transaction, stored: StoredSaga, entry: AnyLogEntry) -> None:
-    record = LogRecord(stored.records[-1].seq + 1, tx.now, entry)
+async def _append_entries(tx: Transaction, stored: StoredSaga, entries: Sequence[AnyLogEntry]) -> None:
+    records = [LogRecord(seq, tx.now, entry) for seq, entry in enumerate(entries, stored.records[-1].seq + 1)]
     try:
-        await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, [record])])
+        await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, records)])
     except LogConflictError:
         raise _concurrent_update_error() from None
 

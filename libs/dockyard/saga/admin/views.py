@@ -19,6 +19,7 @@ STATUS_BY_PHASE: Mapping[SagaPhase, TransactionStatus] = {
     SagaPhase.RUNNING: "running",
     SagaPhase.COMMITTING: "running",
     SagaPhase.COMPENSATING: "compensating",
+    SagaPhase.PARKED_RUNNING: "parked",
     SagaPhase.PARKED_COMMITTING: "parked",
     SagaPhase.PARKED_COMPENSATING: "parked",
     SagaPhase.ENDED: "ended",

@@ -1,0 +1,207 @@
+"""Sagas against a real participant whose rejection says nothing about an earlier attempt that took effect."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+import httpx
+import pytest
+
+from dockyard import InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings
+from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.endpoints import create_servicer
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
+from dockyard.saga import Coordinator
+from dockyard.v1 import participant_pb2
+from tests.integration.coordinator.trips import TWO_ATTEMPTS, Trips
+from tests.integration.edge.servers import serve_grpc
+from tests.integration.participant.conftest import hotels_url
+from tests.integration.participant.hotels import RESERVE, Rooms
+from tests.integration.participant.hotels import service as hotels_service
+from tests.running_service import RunningService, run_service
+from tests.tokens import bearer
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+__all__ = ["hotels_url"]
+
+Command = participant_pb2.Command
+# Changes a command as a new release of the coordinator or the participant would.
+Change = Callable[[Command], None]
+CHANGES: dict[str, Change] = {
+    "idempotency-key-reused": lambda command: setattr(command, "request", b'{"count": 2}'),
+    "invalid-request": lambda command: setattr(command, "request", b'{"count": "two"}'),
+    "unknown-action": lambda command: setattr(command, "action", "renamed"),
+}
+LOST = InDoubtError("the response was lost")
+
+
+@dataclass
+class Network:
+    """The way to the hotels service. It loses the response to an action's first attempt, and changes its retries."""
+
+    deliver: Callable[[Command, CommandOptions], Awaitable[bytes]]
+    change: Change = lambda command: None
+    has_sent: bool = False
+
+    async def execute(self, command: Command, options: CommandOptions) -> bytes:
+        if command.operation != participant_pb2.OPERATION_DO:
+            return await self.deliver(command, options)
+        self.has_sent = True
+        if command.attempt > 1:
+            self.change(command)
+            return await self.deliver(command, options)
+        try:
+            await self.deliver(command, options)
+        except RejectedError:
+            raise LOST from None
+        raise LOST
+
+
+@dataclass
+class System:
+    """A coordinator and the hotels service, each with its own database."""
+
+    settings: ServiceSettings
+    hotels: RunningService
+    network: Network
+    service: Service[ServiceSettings] = field(default_factory=lambda: Service("trips"))
+    saga_id: str = ""
+
+    @asynccontextmanager
+    async def running(self, saga: Saga[Rooms], rooms: Rooms) -> AsyncIterator[Coordinator]:
+        """Run the coordinator, and start the saga."""
+        sagas = self.service.coordinator(saga)
+        async with self.service.running(self.settings) as context:
+
+            async def has_joined() -> bool:
+                return bool(context.membership.token)
+
+            await until(has_joined)
+            async with self.service.transaction() as tx:
+                self.saga_id = tx.new_id("trip")
+                sagas.start(tx, saga, self.saga_id, rooms)
+            yield sagas
+
+    async def state(self, sagas: Coordinator) -> str:
+        return (await sagas.wait(self.saga_id, WAIT_TIMEOUT_SECONDS)).state
+
+    async def act(self, action: str) -> None:
+        transport, headers = httpx.ASGITransport(self.service.admin_app), bearer("olga", "operator")
+        async with httpx.AsyncClient(transport=transport, base_url="http://admin", headers=headers) as admin:
+            body = {"justification": "the release is broken"}
+            body |= {"evidence": "the room is reserved"} if action == "skip" else {}
+            path = f"/v1/transactions/{self.saga_id}/{action}"
+            (await admin.post(path, json=body, headers={"Idempotency-Key": action})).raise_for_status()
+
+    async def free_rooms(self) -> int:
+        ((free,),) = await self.hotels.rows("SELECT free FROM hotels WHERE name = 'alpha'")
+        return int(free)
+
+
+@pytest.fixture
+async def system(settings: ServiceSettings, hotels_url: str) -> AsyncIterator[System]:
+    async with run_service(hotels_service, hotels_url) as hotels:
+        network = Network(create_servicer(hotels.context)._execute)
+        read_trail = hotels.context.get(ParticipantRuntime).get_trail
+        servicer = ParticipantServicer(network.execute, read_trail, hotels.context.clock)
+        async with serve_grpc(PARTICIPANT_SERVICE, servicer.add_to) as (address, _):
+            yield System(settings.model_copy(update={"peers": {"hotels": address}}), hotels, network)
+
+
+def declare(*, pivot: bool = False, compensate: bool = True) -> Saga[Rooms]:
+    saga = Saga("book", input=Rooms, retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
+    saga.step(RESERVE, lambda run: run.input, pivot=pivot, compensate=compensate, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    return saga
+
+
+@pytest.mark.parametrize(
+    ("saga", "change"),
+    [
+        *((declare(), change) for change in CHANGES),
+        (declare().as_tcc(), "idempotency-key-reused"),
+        (declare().as_two_phase(), "idempotency-key-reused"),
+    ],
+    ids=lambda value: getattr(value, "name", value),
+)
+async def test_step_is_compensated_when_its_retry_is_rejected(system: System, saga: Saga[Rooms], change: str) -> None:
+    system.network.change = CHANGES[change]
+    async with system.running(saga, Rooms()) as sagas:
+        assert await system.state(sagas) == "compensated"
+    assert await system.free_rooms() == 10
+    assert await system.hotels.rows("SELECT * FROM holds") == []
+
+
+@pytest.mark.parametrize(
+    ("options", "action", "state"),
+    [
+        ({"pivot": True}, "retry", "completed"),
+        ({"compensate": False}, "retry", "completed"),
+        ({"compensate": False}, "skip", "completed"),
+        ({"compensate": False}, "compensate", "compensated"),
+    ],
+)
+async def test_step_without_a_compensation_waits_for_an_operator(
+    system: System, options: dict[str, bool], action: str, state: str
+) -> None:
+    system.network.change = CHANGES["idempotency-key-reused"]
+    async with system.running(declare(**options), Rooms()) as sagas:
+        assert await system.state(sagas) == "parked"
+        if action == "retry":
+            system.network.change = lambda command: None
+        await system.act(action)
+        assert await system.state(sagas) == state
+    assert await system.free_rooms() == 9
+
+
+async def test_stored_rejection_of_the_pivot_fails_the_saga(system: System) -> None:
+    async with system.running(declare(pivot=True), Rooms(count=11)) as sagas:
+        assert await system.state(sagas) == "compensated"
+
+
+@pytest.mark.parametrize("saga", [declare(), declare().as_tcc(), declare().as_two_phase()], ids=lambda saga: saga.name)
+async def test_timeline_shows_no_effect_for_a_stored_rejection(system: System, saga: Saga[Rooms]) -> None:
+    async with system.running(saga, Rooms(count=11)) as sagas:
+        assert await system.state(sagas) == "compensated"
+        timeline = await sagas.timeline(system.saga_id)
+    step, descriptions = timeline.steps[1], [entry.description for entry in timeline.entries]
+    assert (step.status, step.compensation) == ("rejected", "done")
+    assert {f"{step.name} needed no compensation", "nothing to undo for reserve"} <= set(descriptions)
+    assert await system.hotels.rows("SELECT * FROM journal") == []
+
+
+async def test_request_function_that_rejects_a_retry_does_not_hide_the_first_attempt(system: System) -> None:
+    def build_request(run: SagaRun[Rooms]) -> Rooms:
+        if system.network.has_sent:
+            raise RejectedError("the offer has expired", code="offer-expired")
+        return run.input
+
+    saga = Saga("book", input=Rooms, retry=TWO_ATTEMPTS)
+    saga.step(RESERVE, build_request, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    async with system.running(saga, Rooms()) as sagas:
+        assert await system.state(sagas) == "compensated"
+    assert await system.hotels.rows("SELECT phase FROM journal ORDER BY number") == [("act",), ("compensate",)]
+
+
+async def test_result_that_cannot_be_decoded_is_not_a_rejection(system: System) -> None:
+    with pytest.raises(InDoubtError, match="not a valid Reservation"):
+        await system.hotels.execute(RESERVE, "trip_1", Rooms(fault="invalid-result"))
+    assert await system.free_rooms() == 9
+
+
+@pytest.mark.parametrize("action", ["retry", "compensate"])
+async def test_rejection_of_a_local_pivot_is_final_after_an_attempt_in_doubt(trips: Trips, action: str) -> None:
+    trip_id = await trips.park_at(trips, "confirm")
+    trips.errors["confirm"] = RejectedError("the trip is too expensive", code="over-budget")
+    await trips.act(action, trip_id)
+    assert (await trips.wait(trip_id)).state == "compensated"
+
+
+@pytest.mark.parametrize(("is_stored", "state"), [(False, "parked"), (True, "compensated")])
+async def test_external_pivot_in_doubt_fails_only_with_a_stored_rejection(
+    trips: Trips, is_stored: bool, state: str
+) -> None:
+    trip_id = await trips.park_at(trips, "pay", trips.prepaid)
+    trips.errors["pay"] = RejectedError("the card was declined", is_stored=is_stored)
+    await trips.act("retry", trip_id)
+    assert (await trips.wait(trip_id)).state == state
