@@ -88,7 +88,7 @@ $(shell $(IS_HERE) || rm -f $(UV))
 
 .PHONY: help
 help:
-	@echo 'Dockyard. Use ARGS="…" to pass options. CONTRIBUTING.md describes the other targets.'
+	@echo 'Dockyard. Use ARGS="…" to pass options. The Makefile describes the other targets.'
 	@echo
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
 

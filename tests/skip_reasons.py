@@ -8,6 +8,7 @@ import pytest
 # A skipped test checks nothing, so a test may skip only for one of these reasons. Details may follow after a colon.
 ALLOWED_SKIP_REASONS = frozenset(
     {
+        "a local Cassandra cluster needs Linux",
         "cannot mount a tmpfs",
         "cannot start a Kubernetes node",
         "Cassandra is not installed",
@@ -32,6 +33,10 @@ ALLOWED_SKIP_REASONS = frozenset(
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 
+def is_allowed_skip(reason: str) -> bool:
+    return reason.partition(":")[0] in ALLOWED_SKIP_REASONS
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     return _fail_unexpected_skip((yield))
@@ -45,7 +50,7 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 def _fail_unexpected_skip(report: Report) -> Report:
     if report.skipped and isinstance(report.longrepr, tuple):
         reason = report.longrepr[2].removeprefix("Skipped: ")
-        if reason.partition(":")[0] not in ALLOWED_SKIP_REASONS:
+        if not is_allowed_skip(reason):
             report.outcome = "failed"
             report.longrepr = f"{report.nodeid} was skipped for a reason that is not in ALLOWED_SKIP_REASONS: {reason}"
     return report

@@ -13,10 +13,10 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # Every check, on the oldest supported Python.
+  # The checks of every commit, on the oldest supported Python.
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
@@ -30,8 +30,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {os: ubuntu-24.04-arm, targets: test}
-          - {os: macos-15, targets: test-unit demo}
+          - {os: ubuntu-24.04-arm, command: make test}
+          - {os: macos-15, command: 'make test ARGS="tests/unit tests/transcripts tests/simulation" && make demo'}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:
@@ -39,4 +39,4 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.15"}
-      - run: make ${{ matrix.targets }}
+      - run: ${{ matrix.command }}

@@ -1,4 +1,4 @@
-# The checks that are too slow for every commit. Each target has a runner to itself.
+# Every check, including those that are too slow for each commit.
 name: Weekly
 
 on:
@@ -10,27 +10,12 @@ permissions:
   contents: read
 
 jobs:
-  slow-checks:
-    strategy:
-      fail-fast: false
-      matrix:
-        targets:
-          - install-cassandra test-tour
-          - install-cassandra test-drills
-          - test-cassandra
-          - compose-test
-          - test-keycloak
-          - test-clients
-          - test-minimum
-          - test-participant
-          - mutants
-          - fuzz
-          - soak
+  check-all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
-      - run: make ${{ matrix.targets }}
+      - run: make check-all

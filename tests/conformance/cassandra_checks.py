@@ -1,4 +1,4 @@
-"""Tests the Cassandra store for carts on three nodes. They need Java, so `make test-cassandra` runs this file."""
+"""Tests the Cassandra store for carts on three nodes. They need Java, so the stage `cassandra` runs this file."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator

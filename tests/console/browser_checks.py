@@ -1,6 +1,6 @@
 """The console in headless Chromium, on the shop, the travel example and a system whose sagas get parked.
 
-Playwright keeps an event loop running in the main thread, so `make test-console` runs this file on its own.
+Playwright keeps an event loop running in the main thread, so the stage `console` runs this file on its own.
 """
 
 import re

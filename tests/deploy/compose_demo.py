@@ -1,4 +1,4 @@
-"""The `make compose-demo` script, which places 500 orders in containers, kills two services and runs the audit.
+"""The stage `compose-demo`, which places 500 orders in containers, kills two services and runs the audit.
 
 It first places one order and finds its trace in Jaeger. The exit code is 0 if every order had the expected outcome and
 the audit passed, 1 otherwise, and 3 if there is no Docker engine.

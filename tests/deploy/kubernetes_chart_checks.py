@@ -1,4 +1,4 @@
-"""Checks of the Helm chart's values and optional objects. `make k8s-check` runs them."""
+"""Checks of the Helm chart's values and optional objects. The stage `manifests` runs them."""
 
 import shlex
 import subprocess

@@ -1,4 +1,4 @@
-"""Tests of the chart and the dev overlay in pods: first start, upgrade, rollback and deleted pods. Run `make k8s-live`.
+"""Tests of the chart and the dev overlay in pods: first start, upgrade, rollback and deleted pods.
 
 Each class has one installation, on a node of its own or in the kubectl context in DOCKYARD_KUBE_CONTEXT.
 """

@@ -1,4 +1,4 @@
-"""Static checks of the overlays and the Helm chart, of the shop and of a new project. `make k8s-check` runs them."""
+"""Static checks of the overlays and the Helm chart, of the shop and of a new project."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""A generated project's Compose file on a real Docker engine. `make test-project-compose` runs this."""
+"""A generated project's Compose file on a real Docker engine. The stage `project-compose` runs this."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Tests of `dockyard deploy generate` in a new project. `make k8s-check` also builds that project's overlays."""
+"""Tests of `dockyard deploy generate` in a new project. The stage `manifests` also builds that project's overlays."""
 
 import json
 import shutil

@@ -1,4 +1,4 @@
-"""Validates AsyncAPI documents with the official parser. `make asyncapi-check` installs it and runs this file."""
+"""Validates AsyncAPI documents with the official parser. The stage `asyncapi` installs it and runs this file."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""Tests of `dockyard up --ha` with the commands of docs/failover.md. `make test-drills` runs them."""
+"""Tests of `dockyard up --ha` with the commands of docs/failover.md. The stage `drills` runs them."""
 
 import json
 import os

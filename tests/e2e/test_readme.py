@@ -213,7 +213,7 @@ def test_every_row_of_the_pattern_table_is_tested() -> None:
 def test_the_command_line_has_the_documented_drill(command: str) -> None:
     """Check that the CLI accepts each `dockyard drill` command in the README, by running it with `--help`.
 
-    Drills take minutes and saturate the machine, so only `make test-drills` runs them.
+    Drills take minutes and saturate the machine, so only the stage `drills` runs them.
     """
     _, *arguments = shlex.split(command)
     subprocess.run([sys.executable, "-m", "dockyard_cli", *arguments, "--help"], capture_output=True, check=True)

@@ -1,4 +1,4 @@
-"""Tests of the `dockyard tour` command with its quickest stop. `make test-tour` runs all stops."""
+"""Tests of the `dockyard tour` command with its quickest stop. The stage `tour` runs all stops."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A test of the whole tour. It takes many minutes, so `make test-tour` runs this file and `make test` does not."""
+"""A test of the whole tour. It takes many minutes, so the stage `tour` runs this file and `make test` does not."""
 
 import json
 
@@ -6,6 +6,7 @@ import pytest
 
 from lab.tour.registry import STOPS
 from tests.e2e.test_tour import run_tour
+from tests.skip_reasons import is_allowed_skip
 
 TOUR_TIMEOUT_SECONDS = 3600
 
@@ -21,5 +22,6 @@ def test_every_stop_passes_and_every_control_fails() -> None:
         if item["stop"] not in skipped:
             assert item["verdict"] == "passed"
             assert any(not seen["met"] for seen in item["control"] or ()) == bool(STOPS[item["stop"]].control)
+    assert all(map(is_allowed_skip, skipped.values())), skipped
     if skipped:
-        pytest.skip(f"the other stops passed, but these were skipped: {skipped}")
+        pytest.skip(f"{min(skipped.values())}. All stops passed except {', '.join(skipped)}")

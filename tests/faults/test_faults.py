@@ -2,14 +2,14 @@
 
 All orders are valid. After each fault, every order must finish, the audit must pass, and no process may have crashed
 because of a peer. An order may be rejected only if a service that it needed was unavailable. DOCKYARD_FAULT_SECONDS
-sets the duration of each fault, which `make soak` increases.
+sets the duration of each fault, which the stage `soak` increases.
 """
 
 import asyncio
 import json
 import re
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -44,6 +44,11 @@ PROGRESS_TIMEOUT_SECONDS = 120.0
 pytestmark = pytest.mark.xdist_group("faults")
 
 Fault = Callable[[FaultyPlatform], None]
+
+
+def sample_one(sampled: object, cases: Iterable[object]) -> list[object]:
+    """Mark the cases of one kind of fault, so that CI runs `sampled` and the stage `sweep` runs the others."""
+    return [pytest.param(case, marks=pytest.mark.sample if case == sampled else pytest.mark.sweep) for case in cases]
 
 
 def hold_fault(seconds: float) -> None:
@@ -141,19 +146,13 @@ TRANSPARENT_FAULTS: tuple[Fault, ...] = (
 )
 
 
-# These faults once caused silent message loss, so they run by default.
-DEFAULT_RUN_FAULTS = (redis_flushed_while_a_consumer_is_down, redis_partly_lost)
-
 # A choreographed checkout needs the broker and is aborted if an outage outlasts its deadline. In the other modes, an
 # order's outcome does not depend on the broker.
 BROKER_OUTAGES = (redis_flushed_while_a_consumer_is_down, redis_unreachable, redis_unresponsive)
 
 
-@pytest.mark.parametrize(
-    "fault",
-    [pytest.param(item, marks=() if item in DEFAULT_RUN_FAULTS else pytest.mark.sweep) for item in TRANSPARENT_FAULTS],
-    ids=lambda fault: fault.__name__,
-)
+@pytest.mark.sample
+@pytest.mark.parametrize("fault", TRANSPARENT_FAULTS, ids=lambda fault: fault.__name__)
 def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform) -> None:
     before = faulty.pids()
     with faulty.run_traffic() as traffic:
@@ -171,8 +170,7 @@ def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform
 # Outages of a service that orders need. Orders may be rejected, but none may be lost.
 
 
-@pytest.mark.sweep
-@pytest.mark.parametrize("service", PARTICIPANTS)
+@pytest.mark.parametrize("service", sample_one("inventory", PARTICIPANTS))
 def test_stays_consistent_while_a_participant_is_unreachable(service: str, faulty: FaultyPlatform) -> None:
     before = faulty.pids()
     with faulty.run_traffic() as traffic:
@@ -184,7 +182,7 @@ def test_stays_consistent_while_a_participant_is_unreachable(service: str, fault
     assert_consistent(faulty, traffic)
 
 
-@pytest.mark.sweep
+@pytest.mark.sample
 def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) -> None:
     """Check that a payment provider outage opens the circuit breaker, and that all orders still get confirmed."""
     payment = faulty.platform.admin_urls["payment"]
@@ -207,8 +205,7 @@ def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) 
     assert wait_until(lambda: not is_breaker_open(), SystemClock(), PROGRESS_TIMEOUT_SECONDS)
 
 
-@pytest.mark.sweep
-@pytest.mark.parametrize("service", [*PARTICIPANTS, "order", "psp"])
+@pytest.mark.parametrize("service", sample_one("payment", [*PARTICIPANTS, "order", "psp"]))
 def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: FaultyPlatform) -> None:
     with faulty.run_traffic() as traffic:
         wait_for_orders(traffic)
@@ -221,7 +218,7 @@ def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: Faulty
     assert_consistent(faulty, traffic)
 
 
-@pytest.mark.sweep
+@pytest.mark.sample
 def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None:
     """Check that orders stay consistent and no service crashes while the disk of PostgreSQL, Redis and logs is full."""
     with small_disk(server_directory / "faulty", megabytes=600) as disk:
@@ -243,6 +240,7 @@ def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None
             platform.down()
 
 
+@pytest.mark.sample
 def test_no_order_is_lost_when_each_process_is_killed(faulty: FaultyPlatform) -> None:
     with faulty.run_traffic() as traffic:
         for service in faulty.harness.services:
@@ -259,7 +257,7 @@ def has_executed(url: str) -> bool:
     return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', metrics) is not None
 
 
-@pytest.mark.sweep
+@pytest.mark.sample
 def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: FaultyPlatform) -> None:
     """Check that no order is rejected when one of two replicas of inventory, payment and shipping is killed.
 
@@ -295,8 +293,7 @@ def start_second_replica(faulty: FaultyPlatform, service: str) -> tuple[ForkedSe
     return other, f"ipv4:{HOST}:{first},{HOST}:{ports['internal_grpc_port']}"
 
 
-@pytest.mark.sweep
-@pytest.mark.parametrize("minutes", [10, -10])
+@pytest.mark.parametrize("minutes", sample_one(10, [10, -10]))
 def test_orders_succeed_despite_clock_skew(minutes: int, faulty: FaultyPlatform) -> None:
     for service in ("payment", "order"):
         faulty.harness.services[service].clock_offset_seconds = minutes * 60
@@ -311,7 +308,7 @@ def test_orders_succeed_despite_clock_skew(minutes: int, faulty: FaultyPlatform)
         assert_consistent(faulty, traffic)
 
 
-@pytest.mark.sweep
+@pytest.mark.sample
 def test_an_orphaned_prepared_transaction_blocks_no_other_product(faulty: FaultyPlatform) -> None:
     """Check that an abandoned prepared transaction that locks one product does not block orders for the others."""
     faulty.harness.create_product("locked", on_hand=1)
@@ -336,6 +333,7 @@ async def execute_in_inventory(faulty: FaultyPlatform, *statements: str) -> None
         await connection.close()
 
 
+@pytest.mark.sample
 def test_all_coordination_modes_can_contend_for_one_product(faulty: FaultyPlatform) -> None:
     """Check that bursts of orders in all modes for one product are confirmed.
 

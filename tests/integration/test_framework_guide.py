@@ -43,7 +43,7 @@ async def test_the_first_example_completes_or_compensates(make_database: Databas
 
 
 def test_the_commands_run_the_first_example() -> None:
-    """The commands run in this environment. `make test-example` covers the first two, which install the wheel."""
+    """The commands run in this environment. The stage `examples` covers the first two, which install the wheel."""
     (block,) = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
     create_venv, install, commands = block.split("\n", 2)
     assert "-m venv" in create_venv and f"dockyard-{version('dockyard')}-py3" in install

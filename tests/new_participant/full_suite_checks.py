@@ -1,4 +1,4 @@
-"""The whole contract suite with a new participant. `make test-participant` runs it."""
+"""The whole contract suite with a new participant. The stage `participant` runs it."""
 
 from pathlib import Path
 

@@ -331,7 +331,7 @@ FAULT_PROFILES = {
 }
 
 
-# `make simulate` runs smaller simulations with many more seeds.
+# The stage `simulate` runs smaller simulations with many more seeds.
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("profile", FAULT_PROFILES.values(), ids=FAULT_PROFILES.keys())
 async def test_every_saga_completes_or_is_fully_compensated(profile: FaultProfile, seed: int) -> None:

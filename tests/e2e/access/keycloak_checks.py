@@ -1,6 +1,6 @@
 """Tests the shop against a real Keycloak that is configured as docs/authentication.md describes.
 
-Keycloak needs Java and Maven, and takes a minute to start, so `make test-keycloak` runs this file.
+Keycloak needs Java and Maven, and takes a minute to start, so the stage `keycloak` runs this file.
 """
 
 import hashlib

@@ -28,7 +28,7 @@ ABLATIONS: list[tuple[str, str, ContractCase]] = [
     ("decision-log", "twophase", contract_cases.hold_expires),
 ]
 
-# By default, run only the first case of each safeguard. `make sweep` runs the others.
+# By default, run only the first case of each safeguard. The stage `sweep` runs the others.
 DEFAULT_ABLATIONS = {ablation[0]: ablation for ablation in reversed(ABLATIONS)}.values()
 
 

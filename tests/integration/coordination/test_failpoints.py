@@ -3,7 +3,8 @@
 After the restart, the order's records must equal those of the same order placed without a crash.
 """
 
-from collections.abc import Callable, Iterator
+import re
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import product
@@ -66,6 +67,12 @@ class CrashScenario:
     service: str
     failpoint: str
 
+    @property
+    def kind(self) -> str:
+        """The failpoint without the name of its service, step or consumer group, such as `saga.after-call:undo`."""
+        name = self.failpoint.rpartition(",")[2].removeprefix(f"{self.service}.")
+        return re.sub(r"(?<=-call:).*\.|(?<=-commit):.*", "", name)
+
     def __str__(self) -> str:
         return f"{self.coordination}-{self.outcome}-{self.service}-{self.failpoint}"
 
@@ -124,15 +131,27 @@ def _choreography_crash_points() -> Iterator[CrashScenario]:
             yield from (CrashScenario(CHOREOGRAPHED, outcome, service, name) for name in names)
 
 
+def _choose_sample(points: Sequence[CrashScenario]) -> set[CrashScenario]:
+    """Return the points that CI runs: one for each service in each mode, and one of each kind.
+
+    The last point of a mode and service has the most work to resume or compensate.
+    """
+    sample = set({(point.coordination, point.service): point for point in points}.values())
+    for index, kind in enumerate(sorted({point.kind for point in points} - {point.kind for point in sample})):
+        candidates = [point for point in points if point.kind == kind]
+        # Taking a different position for each kind spreads the sample over the modes and services.
+        sample.add(candidates[index % len(candidates)])
+    return sample
+
+
 CRASH_POINTS = list(_crash_points())
-# By default, run only the last point of each mode and service, which has the most work to resume or compensate.
-DEFAULT_POINTS = {(point.coordination, point.service): point for point in CRASH_POINTS}.values()
-# `make sweep` can run each coordination mode in a separate process.
+SAMPLE_POINTS = _choose_sample(CRASH_POINTS)
+# Each coordination mode can run in a separate process.
 XDIST_GROUPS = {coordination: pytest.mark.xdist_group(coordination) for coordination in (*PLANS, CHOREOGRAPHED)}
 
 
-def _marks(point: CrashScenario) -> list[pytest.MarkDecorator]:
-    return [XDIST_GROUPS[point.coordination], *([] if point in DEFAULT_POINTS else [pytest.mark.sweep])]
+def _marks(coordination: str, *, is_sampled: bool) -> list[pytest.MarkDecorator]:
+    return [XDIST_GROUPS[coordination], pytest.mark.sample if is_sampled else pytest.mark.sweep]
 
 
 def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) -> dict[str, Any]:
@@ -169,7 +188,14 @@ def crashed_orders() -> dict[str, list[str]]:
     return {}
 
 
-@pytest.mark.parametrize("point", [pytest.param(point, marks=_marks(point)) for point in CRASH_POINTS], ids=str)
+@pytest.mark.parametrize(
+    "point",
+    [
+        pytest.param(point, marks=_marks(point.coordination, is_sampled=point in SAMPLE_POINTS))
+        for point in CRASH_POINTS
+    ],
+    ids=str,
+)
 def test_order_outcome_is_unchanged_by_a_crash_at_the_failpoint(
     point: CrashScenario,
     harness: CoordinationHarness,
@@ -193,10 +219,9 @@ def test_order_outcome_is_unchanged_by_a_crash_at_the_failpoint(
     record_property(KILLED, f"{point.coordination:14} {point.outcome:10} {point.service:10} {point.failpoint}")
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("failpoint", TAKEOVER_FAILPOINTS)
 @pytest.mark.parametrize(
-    "coordination", [pytest.param(coordination, marks=XDIST_GROUPS[coordination]) for coordination in PLANS]
+    "coordination", [pytest.param(name, marks=_marks(name, is_sampled=name == ORCHESTRATED)) for name in PLANS]
 )
 def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
     coordination: str,
@@ -225,7 +250,9 @@ def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
     record_property(KILLED, f"{coordination:14} {'confirmed':10} {'order':10} {first}, then {failpoint}")
 
 
-@pytest.mark.parametrize("suite", ["test", pytest.param("sweep", marks=pytest.mark.sweep)])
+@pytest.mark.parametrize(
+    "suite", [pytest.param("sample", marks=pytest.mark.sample), pytest.param("sweep", marks=pytest.mark.sweep)]
+)
 @pytest.mark.parametrize(
     "coordination", [pytest.param(coordination, marks=mark) for coordination, mark in XDIST_GROUPS.items()]
 )
@@ -234,7 +261,7 @@ def test_audit_finds_no_violation_after_the_crashes(
 ) -> None:
     """Check that the consistency audit finds no violation in the orders that the crash tests interrupted.
 
-    The test runs at the end of both `make test` and `make sweep`.
+    The test runs at the end of the stages `sample` and `sweep`.
     """
     harness.audit(crashed_orders.get(coordination, []))
 
