@@ -46,6 +46,8 @@ def create_channel(
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
         ("grpc.lb_policy_name", "round_robin"),
+        # Otherwise a new channel inherits the failed connection and the backoff of any other channel to that address.
+        ("grpc.use_local_subchannel_pool", 1),
         *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, grpc_server.PEER_KEEPALIVE_TIMEOUT_MS + breakpoint_ms),
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_BACKOFF_MS_MAX),

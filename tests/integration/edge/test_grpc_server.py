@@ -243,6 +243,18 @@ async def test_channel_reconnects_after_a_server_restart(inventory: FakeInventor
         await second.stop(0)
 
 
+async def test_a_new_channel_does_not_inherit_the_backoff_of_another(inventory: FakeInventoryServicer) -> None:
+    with closed_port() as port:
+        earlier = create_channel(f"127.0.0.1:{port}")
+        assert isinstance(await result_or_error(fetch_product(earlier, "lamp")), UnavailableError)
+    restarted, _ = create_server([SERVICE], inventory.add_to, allow_all)
+    restarted.add_insecure_port(f"127.0.0.1:{port}")
+    await restarted.start()
+    async with earlier, create_channel(f"127.0.0.1:{port}") as peer:
+        assert (await fetch_product(peer, "lamp")).product.sku == "lamp"
+    await restarted.stop(0)
+
+
 async def test_a_handshake_may_take_longer_than_the_reconnect_backoff(
     inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
