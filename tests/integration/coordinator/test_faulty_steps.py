@@ -126,7 +126,9 @@ async def test_result_that_the_log_cannot_store_fails_its_step(settings: Service
     assert "NUL" in status.failure.message
 
 
-@pytest.mark.parametrize("error", [RejectedError("a\0b"), ValueError("a\0b")], ids=["rejection", "failure"])
+@pytest.mark.parametrize(
+    "error", [RejectedError("a\0b", is_stored=True), ValueError("a\0b")], ids=["rejection", "failure"]
+)
 async def test_error_message_with_a_nul_character_is_logged(settings: ServiceSettings, error: Exception) -> None:
     saga = new_saga()
 

@@ -42,7 +42,7 @@ async def interleave(url: str, checkout: Checkout, *, on_hand: int, a: int, b: i
         if run.input.name == "A":
             a_has_deducted.set()
             await gate.wait()
-            raise RejectedError("the carrier is full", code="no-capacity")
+            raise RejectedError("the carrier is full", code="no-capacity", is_stored=True)
 
     service, saga = Service("checkout"), checkout(book_shipment)
     sagas = service.coordinator(saga)

@@ -50,7 +50,7 @@ async def void(run: SagaRun[Order]) -> None:
 @checkout.external(compensate=False)
 async def ship(run: SagaRun[Order]) -> None:
     if not await steps.run("ship", run.input.number):
-        raise RejectedError("the carrier rejected the shipment", code="shipment-rejected")
+        raise RejectedError("the carrier rejected the shipment", code="shipment-rejected", is_stored=True)
 
 
 @checkout.external(compensate=False)
