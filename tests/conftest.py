@@ -23,6 +23,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from redis import Redis
 
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
+from dockyard.service.serve import GC_THRESHOLD
 from dockyard_cli import HOST
 from dockyard_cli.local import ports
 from dockyard_cli.local.options import PlatformOptions
@@ -51,6 +52,9 @@ _create_default_context = ssl.create_default_context
 ssl.create_default_context = _create_context_without_public_cas
 
 tracing.install_provider()
+
+# As in a service. With the default thresholds, imports and model checks spend much of their time on garbage collection.
+gc.set_threshold(*GC_THRESHOLD)
 
 # The tests' own clients must reach the local servers on a machine that has a proxy.
 os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
@@ -129,6 +133,7 @@ LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
     "tests/faults/",
     "tests/integration/coordination/",
+    "tests/integration/local/test_platform_cli.py",
     "tests/conformance/test_lease_store.py",
     "tests/simulation/",
     "tests/unit/order/test_admin_actions_model_check.py",

@@ -4,6 +4,8 @@ The built-in commands are listed in `dockyard_cli.commands.table`. The plugin of
 own.
 """
 
+import atexit
+import gc
 import sys
 from collections.abc import Sequence
 from importlib.metadata import version
@@ -27,6 +29,7 @@ from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System, find_file
 
 DESCRIPTION = "Generate, run, inspect and repair the services that dockyard.toml describes."
+GC_THRESHOLD = 50_000
 
 
 def create_app() -> typer.Typer:
@@ -79,6 +82,9 @@ def main() -> None:
 
     An expected error is printed as one line, or as one JSON object with `--json`, instead of a traceback.
     """
+    # Imports create many objects and almost no garbage. Collections, also at exit, take a third of a short command.
+    gc.set_threshold(GC_THRESHOLD)
+    atexit.register(gc.freeze)
     try:
         sys.exit(_run_app(create_app()))
     except (HostEnvironmentError, DockyardError, typer.TyperException) as error:

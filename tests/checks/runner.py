@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -136,6 +137,8 @@ def _run_command(command: str, environ: Mapping[str, str], log: Path, output: IO
             stdout=writer,
             stderr=subprocess.STDOUT,
             process_group=0,
+            # A shell ignores SIGINT in its background jobs, and their children inherit that.
+            preexec_fn=partial(signal.signal, signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509
         )
         has_ended = threading.Event()
         follower = threading.Thread(target=_follow, args=(reader, output, has_ended))

@@ -21,6 +21,8 @@ CLOCK = SystemClock()
 REPLICAS = ("order", "order-2")
 PEERS_VARIABLE = "DOCKYARD_ORDER_PEERS"
 
+pytestmark = [pytest.mark.sample, pytest.mark.xdist_group("isolated-replica")]
+
 
 @pytest.fixture(scope="module")
 def shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:

@@ -5,6 +5,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from lab.tour.registry import STOPS
 
 
@@ -33,6 +35,7 @@ def test_a_stop_without_its_engine_is_skipped_and_says_how_to_install_it() -> No
     assert "make install-cassandra" in verdict["reason"]
 
 
+@pytest.mark.sweep
 def test_a_stop_explains_itself_and_passes() -> None:
     result = run_tour("saga")
 

@@ -234,6 +234,7 @@ def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
     eventually(is_one_trace)
 
 
+@pytest.mark.sweep
 def test_application_spans_join_the_order_and_only_requests_start_traces(
     start_platform: PlatformFactory, tmp_path: Path
 ) -> None:

@@ -8,6 +8,8 @@ import sys
 from importlib.metadata import version
 from pathlib import Path
 
+import pytest
+
 from dockyard.db.schema import create_revision, migrate
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory, private_port_offset
@@ -42,6 +44,7 @@ async def test_the_first_example_completes_or_compensates(make_database: Databas
         assert await trips.rows("SELECT trip_id FROM rooms") == reserved
 
 
+@pytest.mark.sweep
 def test_the_commands_run_the_first_example() -> None:
     """The commands run in this environment. The stage `examples` covers the first two, which install the wheel."""
     (block,) = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)

@@ -28,8 +28,8 @@ ABLATIONS: list[tuple[str, str, ContractCase]] = [
     ("decision-log", "twophase", contract_cases.hold_expires),
 ]
 
-# By default, run only the first case of each safeguard. The stage `sweep` runs the others.
-DEFAULT_ABLATIONS = {ablation[0]: ablation for ablation in reversed(ABLATIONS)}.values()
+# CI runs only the first case of each safeguard. The stage `sweep` runs the others.
+SAMPLE_ABLATIONS = {ablation[0]: ablation for ablation in reversed(ABLATIONS)}.values()
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +43,7 @@ def ablated_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHar
 @pytest.mark.parametrize(
     ("safeguard", "coordination", "case"),
     [
-        pytest.param(*ablation, marks=() if ablation in DEFAULT_ABLATIONS else pytest.mark.sweep)
+        pytest.param(*ablation, marks=pytest.mark.sample if ablation in SAMPLE_ABLATIONS else pytest.mark.sweep)
         for ablation in ABLATIONS
     ],
     ids=[f"{safeguard}-{coordination}-{case.__name__}" for safeguard, coordination, case in ABLATIONS],

@@ -50,6 +50,8 @@ async def check(tx: Transaction, run: SagaRun[TripRequest]) -> None:
     await tx.load(Trip, run.id)
 """
 
+pytestmark = pytest.mark.sweep
+
 
 class Project:
     """A copy of the travel example, and the shell commands that run in it."""

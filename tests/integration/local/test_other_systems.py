@@ -73,6 +73,7 @@ def systems(tmp_path: Path, server_directory: Path) -> Iterator[list[NotesSystem
         system.run_json("down")
 
 
+@pytest.mark.sweep
 def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[NotesSystem]) -> None:
     first, second = systems
     assert "the message is empty" in run_cli("migrate", "new", "notes", " ", **first.environ).stderr
@@ -115,6 +116,7 @@ def test_error_in_a_services_code_is_reported_with_its_line(systems: list[NotesS
     assert message.endswith(f"(in {system.main}, line 2)")
 
 
+@pytest.mark.sweep
 def test_services_code_does_not_see_the_users_token(systems: list[NotesSystem]) -> None:
     system = systems[0]
     assert run_cli("migrate", "new", "notes", "add notes", **system.environ).returncode == 0

@@ -35,6 +35,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 CLOCK = SystemClock()
 PSP_ONLY = PlatformOptions(services=("psp",))
 
+pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("local-platform")]
+
 
 @pytest.fixture(scope="module")
 def full_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:

@@ -119,6 +119,7 @@ def start_foreground(home: Path, *arguments: str) -> Iterator["subprocess.Popen[
         process.communicate()
 
 
+@pytest.mark.sweep
 def test_ctrl_c_leaves_no_process_behind(home: Path) -> None:
     with start_foreground(home, "--json", "--port-offset", str(private_port_offset())) as process:
         assert process.stdout is not None
@@ -138,6 +139,7 @@ def test_ctrl_c_leaves_no_process_behind(home: Path) -> None:
     assert not any(map(is_alive, running))
 
 
+@pytest.mark.sweep
 def test_no_seed_leaves_the_catalogue_empty(home: Path) -> None:
     assert not run_json(
         "up", "--detach", "--no-seed", "--port-offset", str(private_port_offset()), "--home", str(home)
@@ -145,6 +147,7 @@ def test_no_seed_leaves_the_catalogue_empty(home: Path) -> None:
     assert run_json("product", "list", "--home", str(home))["products"] == []
 
 
+@pytest.mark.sweep
 def test_service_with_an_issuer_refuses_development_tokens(home: Path) -> None:
     home_args, issuer = ("--home", str(home)), "inventory.auth_issuer=https://127.0.0.1:1"
     up = run_cli("up", "--detach", "--port-offset", str(private_port_offset()), "--set", issuer, *home_args)
@@ -156,6 +159,7 @@ def test_service_with_an_issuer_refuses_development_tokens(home: Path) -> None:
     assert re.search(r"HTTP (401|503)", error_message(run_cli("product", "list", *home_args), 1))
 
 
+@pytest.mark.sweep
 def test_services_identify_each_other_with_mtls(home: Path, tmp_path: Path) -> None:
     run_json("secrets", "create", str(tmp_path / "secrets"), "--tls")
     environ = {"DOCKYARD_HOME": str(home), "DOCKYARD_TLS_DIRECTORY": str(tmp_path / "secrets" / "tools" / "tls")}
@@ -164,6 +168,7 @@ def test_services_identify_each_other_with_mtls(home: Path, tmp_path: Path) -> N
     assert run_json("dead-letters", "list", **environ) == {"messages": [], "unreachable": []}
 
 
+@pytest.mark.sweep
 def test_ctrl_c_during_startup_leaves_no_process_behind(home: Path) -> None:
     with start_foreground(home, "--port-offset", str(private_port_offset())) as process:
         assert process.stderr is not None

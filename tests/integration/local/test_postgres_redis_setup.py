@@ -118,6 +118,7 @@ needs_conda = pytest.mark.skipif(not any(map(shutil.which, CONDA_COMMANDS)), rea
 
 
 @needs_conda
+@pytest.mark.sweep
 async def test_postgres_runs_from_conda_forge(work_dir: Path) -> None:
     install_from_conda("postgres", work_dir / "servers", PATH)
     await check_serves(find_binaries(str(work_dir / "servers/bin")), work_dir)
