@@ -23,6 +23,7 @@ from dockyard.participant.barrier import (
     DuplicateVerdict,
     EmptyCompensationVerdict,
     FirstAttemptVerdict,
+    InProgressVerdict,
     Operation,
 )
 from dockyard.runtime.batching import Batcher
@@ -174,8 +175,11 @@ def _known_outcome(verdict: BarrierVerdict) -> _StoredOutcome | None:
             return _StoredOutcome(code="already-compensated", message="the compensation ran before this step")
         case EmptyCompensationVerdict():
             return _StoredOutcome()
-        case FirstAttemptVerdict(do_result=stored) if stored is not None and _decode_outcome(stored).code:
-            return _StoredOutcome()  # The step was rejected, so there is nothing to compensate.
+        case FirstAttemptVerdict(do_result=stored) | InProgressVerdict(do_result=stored) if (
+            stored is not None and _decode_outcome(stored).code
+        ):
+            # The step was rejected, so there is nothing to compensate or to store. A repeat finds no result either.
+            return _StoredOutcome()
         case _:
             return None
 

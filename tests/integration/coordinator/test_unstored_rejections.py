@@ -1,18 +1,21 @@
 """Sagas against a real participant whose rejection says nothing about an earlier attempt that took effect."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 
 import httpx
 import pytest
 
-from dockyard import InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings
+from dockyard import InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.endpoints import create_servicer
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.saga import Coordinator
+from dockyard.saga.definition import SagaCommand
+from dockyard.saga.local_steps import LocalStepRunner
+from dockyard.saga.step_invoker import CommandContext
 from dockyard.v1 import participant_pb2
 from tests.integration.coordinator.trips import TWO_ATTEMPTS, Trips
 from tests.integration.edge.servers import serve_grpc
@@ -195,6 +198,36 @@ async def test_rejection_of_a_local_pivot_is_final_after_an_attempt_in_doubt(tri
     trips.errors["confirm"] = RejectedError("the trip is too expensive", code="over-budget")
     await trips.act(action, trip_id)
     assert (await trips.wait(trip_id)).state == "compensated"
+
+
+async def test_compensation_of_a_rejected_local_step_can_be_repeated(
+    system: System, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    saga = Saga("book", input=Rooms, retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
+    execute, compensated = LocalStepRunner.execute, []
+
+    async def lose_first_response(runner: LocalStepRunner, command: SagaCommand, context: CommandContext) -> object:
+        with suppress(RejectedError) if context.attempt == 1 else nullcontext():
+            result = await execute(runner, command, context)
+        if context.attempt == 1:
+            raise LOST
+        return result
+
+    async def accept(tx: Transaction, run: SagaRun[Rooms]) -> None: ...
+
+    async def reject(tx: Transaction, run: SagaRun[Rooms]) -> None:
+        raise RejectedError("the trip is too expensive")
+
+    for function in (accept, reject):
+
+        @saga.local()(function).compensate
+        async def compensate(tx: Transaction, run: SagaRun[Rooms], result: None, name: str = function.__name__) -> None:
+            compensated.append(name)
+
+    monkeypatch.setattr(LocalStepRunner, "execute", lose_first_response)
+    async with system.running(saga, Rooms()) as sagas:
+        assert await system.state(sagas) == "compensated"
+    assert compensated == ["accept"]
 
 
 @pytest.mark.parametrize(("is_stored", "state"), [(False, "parked"), (True, "compensated")])
