@@ -4,6 +4,7 @@ Exit codes: 0 if no stage failed, 1 if one did, 2 for a usage error, and 130 aft
 """
 
 import argparse
+import re
 import secrets
 import shlex
 import signal
@@ -12,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from tests.checks.runner import FAILED, PASSED, Report, run_stages
+from tests.checks.runner import FAILED, PASSED, Report, describe_commit, run_stages
 from tests.checks.stages import CI_STAGES, SETUP, STAGES, Stage
 
 CI_SEED = 0
@@ -28,21 +29,36 @@ def create_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("stages", nargs="*", metavar="STAGE", help="run only these stages")
     parser.add_argument("--ci", action="store_true", help="run the stages of .ci/run, with a fixed seed")
-    parser.add_argument("--resume", action="store_true", help="keep the last seed, and omit the stages that passed")
+    parser.add_argument(
+        "--resume",
+        action="store_true",
+        help="keep the seeds, and omit the stages that passed, also on an earlier commit",
+    )
     parser.add_argument("--seed", type=int, help="the seed of the simulation, the fuzzers and the property tests")
     parser.add_argument("--list", action="store_true", help="describe the stages and exit")
     parser.add_argument("--json", action="store_true", help="print the results as JSON, and all else to stderr")
     return parser
 
 
-def main(arguments: Sequence[str], stages: Mapping[str, Stage] = STAGES, directory: Path = Path("build")) -> int:
+def parse_options(arguments: Sequence[str], stages: Mapping[str, Stage]) -> argparse.Namespace:
+    """Parse the command line, or exit with 2. `stage_arguments` has the arguments after `--`."""
     split_at = arguments.index("--") if "--" in arguments else len(arguments)
-    parser, stage_arguments = create_parser(), arguments[split_at + 1 :]
+    parser = create_parser()
     options = parser.parse_intermixed_args(arguments[:split_at])
+    options.stage_arguments = arguments[split_at + 1 :]
     if unknown := [name for name in options.stages if name not in stages]:
         parser.error(f"there is no stage named {unknown[0]}: choose from {', '.join(stages)}")
-    if stage_arguments and len(options.stages) != 1:
+    if options.resume and (options.seed is not None or options.stage_arguments):
+        parser.error("--resume continues the last run as it was: omit it to use --seed or arguments after `--`")
+    if options.stage_arguments and len(options.stages) != 1:
         parser.error("arguments after `--` need exactly one stage")
+    if options.stage_arguments and re.fullmatch("make [^&]+", command := stages[options.stages[0]].command):
+        parser.error(f"this stage takes no arguments, because make would get them: run `{command}` directly")
+    return options
+
+
+def main(arguments: Sequence[str], stages: Mapping[str, Stage] = STAGES, directory: Path = Path("build")) -> int:
+    options = parse_options(arguments, stages)
     names = options.stages or (CI_NAMES if options.ci else [*stages])
     if options.list:
         for name in names:
@@ -50,11 +66,12 @@ def main(arguments: Sequence[str], stages: Mapping[str, Stage] = STAGES, directo
         return 0
 
     # A part of a stage must not count as the whole stage when a run resumes.
-    report = open_report(directory / ("ci" if options.ci else "partial" if stage_arguments else "check-all"), options)
+    kind = "partial" if options.stage_arguments else "ci" if options.ci else "check-all"
+    report = open_report(directory / kind, options)
     selected = [stages[name] for name in names if not (options.resume and report.verdict(name) == PASSED)]
-    if stage_arguments:
-        selected = [replace(stage, command=f"{stage.command} {shlex.join(stage_arguments)}") for stage in selected]
-    return run_and_print(selected, names, report, as_json=options.json)
+    if options.stage_arguments:
+        selected = [replace(selected[0], command=f"{selected[0].command} {shlex.join(options.stage_arguments)}")]
+    return run_and_print(selected, names, report, options)
 
 
 def open_report(directory: Path, options: argparse.Namespace) -> Report:
@@ -69,17 +86,19 @@ def open_report(directory: Path, options: argparse.Namespace) -> Report:
     return Report(directory, seed, earlier.results if earlier else {})
 
 
-def run_and_print(stages: Sequence[Stage], names: Sequence[str], report: Report, *, as_json: bool) -> int:
-    print(f"The seed is {report.seed}.\n", file=sys.stderr)
+def run_and_print(stages: Sequence[Stage], names: Sequence[str], report: Report, options: argparse.Namespace) -> int:
     try:
-        run_stages(stages, report, (sys.stderr if as_json else sys.stdout).buffer)
+        run_stages(stages, report, (sys.stderr if options.json else sys.stdout).buffer, keep_seeds=options.resume)
     except KeyboardInterrupt:
         return 130
     finally:
-        print(report.to_json() if as_json else f"{report.to_table(names)}\n\nThe seed was {report.seed}.", flush=True)
-    failed = " ".join(name for name in names if report.verdict(name) == FAILED)
-    if failed:
-        print(f'To repeat the failures: make check-all STAGES="{failed}" ARGS=--seed={report.seed}', file=sys.stderr)
+        print(report.to_json(names) if options.json else report.to_table(names), flush=True)
+    results = {name: report.results[name] for name in names}
+    if outdated := " ".join(name for name, result in results.items() if result.commit != describe_commit()):
+        print(f'\nSome stages ran on other code. To repeat them: make check-all STAGES="{outdated}"', file=sys.stderr)
+    failed = {name: result for name, result in results.items() if result.verdict == FAILED}
+    for name, result in failed.items():
+        print(f"To repeat a failure: make check-all STAGES={name} ARGS=--seed={result.seed}", file=sys.stderr)
     return 1 if failed else 0
 
 

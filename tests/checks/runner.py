@@ -47,32 +47,35 @@ class Report:
 
     @classmethod
     def load(cls, directory: Path) -> "Report | None":
+        """Return the stored report, or None if it is missing or damaged."""
         try:
             stored = json.loads((directory / "report.json").read_text())
-        except FileNotFoundError:
+        except (FileNotFoundError, json.JSONDecodeError):
             return None
         return cls(directory, stored["seed"], {name: StageResult(**item) for name, item in stored["stages"].items()})
 
-    def to_json(self) -> str:
-        return json.dumps({"seed": self.seed, "stages": {name: asdict(item) for name, item in self.results.items()}})
+    def to_json(self, names: Iterable[str]) -> str:
+        stages = {name: asdict(self.results[name]) for name in names if name in self.results}
+        return json.dumps({"seed": self.seed, "stages": stages})
 
     def record(self, name: str, result: StageResult) -> None:
         self.results[name] = result
-        (self.directory / "report.json").write_text(self.to_json())
+        (self.directory / "report.json").write_text(self.to_json(self.results))
 
     def verdict(self, name: str) -> str:
         return self.results[name].verdict if name in self.results else "not run"
 
     def to_table(self, names: Iterable[str]) -> str:
-        row = "{:16} {:8} {:>7}  {:9} {}".format
-        lines, total_seconds = [row("stage", "result", "time", "commit", "details")], 0.0
+        row = "{:16} {:8} {:>7}  {:9} {:>9}  {}".format
+        lines, total_seconds = [row("stage", "result", "time", "commit", "seed", "details")], 0.0
         for name in names:
             if result := self.results.get(name):
-                lines.append(row(name, result.verdict, _format_duration(result.seconds), result.commit, result.detail))
+                duration = _format_duration(result.seconds)
+                lines.append(row(name, result.verdict, duration, result.commit, result.seed, result.detail))
                 total_seconds += result.seconds
             else:
-                lines.append(row(name, self.verdict(name), "", "", ""))
-        lines.append(row("total", "", _format_duration(total_seconds), "", ""))
+                lines.append(row(name, self.verdict(name), "", "", "", ""))
+        lines.append(row("total", "", _format_duration(total_seconds), "", "", ""))
         return "\n".join(line.rstrip() for line in lines)
 
 
@@ -80,16 +83,20 @@ def _format_duration(seconds: float) -> str:
     return "{}:{:02}".format(*divmod(round(seconds), 60))
 
 
-def run_stages(stages: Iterable[Stage], report: Report, output: IO[bytes]) -> None:
-    """Run each stage, also after one has failed, and copy what it prints to `output` and to its log file."""
+def run_stages(stages: Iterable[Stage], report: Report, output: IO[bytes], *, keep_seeds: bool) -> None:
+    """Run each stage, also after one has failed, and copy what it prints to `output` and to its log file.
+
+    With `keep_seeds`, a stage that has run before gets the same seed again, so that a new seed cannot hide its failure.
+    """
     report.directory.mkdir(parents=True, exist_ok=True)
-    environ = _stage_environment(report.seed)
     for stage in stages:
-        print(f"=== {stage.name}: {stage.description}", file=sys.stderr, flush=True)
-        commit, started_at = _describe_commit(), time.monotonic()
-        verdict, detail = _run_stage(stage, environ, report.directory / f"{stage.name}.log", output)
+        seed = report.results[stage.name].seed if keep_seeds and stage.name in report.results else report.seed
+        print(f"=== {stage.name} (seed {seed}): {stage.description}", file=sys.stderr, flush=True)
+        commit, started_at = describe_commit(), time.monotonic()
+        report.record(stage.name, StageResult(FAILED, 0, "interrupted", commit, seed))
+        verdict, detail = _run_stage(stage, _stage_environment(seed), report.directory / f"{stage.name}.log", output)
         seconds = time.monotonic() - started_at
-        report.record(stage.name, StageResult(verdict, seconds, detail, commit, report.seed))
+        report.record(stage.name, StageResult(verdict, seconds, detail, commit, seed))
         print(f"=== {stage.name}: {verdict} after {_format_duration(seconds)}\n", file=sys.stderr, flush=True)
 
 
@@ -101,7 +108,7 @@ def _stage_environment(seed: int) -> dict[str, str]:
     return inherited | {"DOCKYARD_SEED": str(seed), "GRPC_ENABLE_FORK_SUPPORT": "false"}
 
 
-def _describe_commit() -> str:
+def describe_commit() -> str:
     """Return the abbreviated id of the current commit, followed by `+` if files have changed since."""
     command = ["git", "describe", "--always", "--exclude=*", "--abbrev=8", "--dirty=+"]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()

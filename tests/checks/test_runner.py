@@ -2,15 +2,17 @@
 
 import json
 import re
+import signal
 from pathlib import Path
 
 import pytest
 
 from tests.architecture.source_files import ROOT
+from tests.checks import runner
 from tests.checks.__main__ import main
 from tests.checks.stages import STAGES, Requirement, Stage
 
-TABLE_ROW = r"^(\S+) +(passed|FAILED|skipped) +\d+:\d\d  .{9} ([^;\n]+)"
+TABLE_ROW = r"^(\S+) +(passed|FAILED|skipped) +\d+:\d\d  .{9} +\d+  ([^;\n]+)"
 
 
 def run(directory: Path, stages: list[Stage], *arguments: str) -> int:
@@ -50,6 +52,7 @@ def test_a_resumed_run_keeps_the_seed_and_omits_what_has_passed(
     assert run(tmp_path, stages, "--json") == 1
     seed = json.loads(capfd.readouterr().out)["seed"]
     fix.touch()
+    assert run(tmp_path, [Stage("other", "", "true")], "other") == 0  # This run has another seed.
 
     assert run(tmp_path, stages, "--resume") == 0
 
@@ -61,6 +64,23 @@ def test_a_part_of_a_stage_does_not_count_as_the_stage(tmp_path: Path) -> None:
 
     assert run(tmp_path, stages, "some", "--", "-o", "-n", "text") == 0
     assert run(tmp_path, stages, "--resume") == 1
+    assert run(tmp_path, stages, "--ci", "some", "--", "-o", "-n", "text") == 0
+    assert run(tmp_path, stages, "--ci", "some", "--resume") == 1
+
+
+def test_arguments_never_go_to_make(tmp_path: Path) -> None:
+    """With `--version`, make would succeed without running the tests."""
+    with pytest.raises(SystemExit, match="2"):
+        run(tmp_path, [STAGES["test"]], "test", "--", "--version")
+
+
+def test_an_interrupted_stage_loses_its_earlier_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert run(tmp_path, [Stage("some", "", "true")]) == 0
+    with monkeypatch.context() as patch:
+        patch.setattr(runner, "_run_stage", lambda *_: signal.default_int_handler(signal.SIGINT, None))
+        assert run(tmp_path, [Stage("some", "", "true")], "some") == 130
+
+    assert run(tmp_path, [Stage("some", "", "false")], "--resume") == 1
 
 
 def test_some_stage_runs_each_file_of_checks() -> None:
