@@ -65,6 +65,9 @@ PROPERTIES = {
     "fd_initial_value_ms": 1000,
     "test.flush_local_schema_changes": "false",
 }
+# A new node listens to gossip for this long, and refuses to replace a node that it has heard of in the last
+# `ring_delay_ms`. Each node gossips to one random peer per second, so the first news can take several seconds.
+REPLACEMENT_DELAY_MS = 15_000
 LOGBACK = """<configuration>
   <appender name="out" class="ch.qos.logback.core.ConsoleAppender">
     <encoder><pattern>%d{HH:mm:ss.SSS} %level %logger{0}: %msg%n</pattern></encoder>
@@ -169,8 +172,13 @@ class CassandraCluster:
 
     async def replace(self, dead: CassandraNode) -> None:
         """Let the spare node take over a dead node's token, and wait until it has streamed the data from the others."""
+        await self.wait_for_gossip(dead, "DOWN")
         self.nodes[self.nodes.index(dead)] = self.spare
-        self._spawn(self.spare, {}, {"replace_address_first_boot": dead.broadcast_address})
+        replacement = {
+            "replace_address_first_boot": dead.broadcast_address,
+            "broadcast_interval_ms": REPLACEMENT_DELAY_MS,
+        }
+        self._spawn(self.spare, {}, replacement)
         await self._wait_until_ready()
 
     def stop(self) -> None:
