@@ -13,7 +13,8 @@
     ├── UnavailableError                 The request had no effect. Retry.
     │   ├── OverloadedError              Too much work is queued. Retry after `retry_after_seconds`.
     │   │   └── RateLimitedError         The client is over its rate limit. Retry after `retry_after_seconds`.
-    │   └── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
+    │   ├── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
+    │   └── HandlerTimeoutError          The handler was too slow, and was rolled back. Retry a few times.
     └── InDoubtError                     The outcome is unknown. Query it, or retry with the same idempotency key.
 
 Raise them in routes, servicers and handlers: the framework converts them to HTTP problem details and gRPC statuses, and
@@ -29,6 +30,7 @@ from typing import Any, ClassVar
 __all__ = [
     "ConflictError",
     "DockyardError",
+    "HandlerTimeoutError",
     "IdempotencyKeyReusedError",
     "InDoubtError",
     "InvalidRequestError",
@@ -206,6 +208,12 @@ class LockTimeoutError(UnavailableError):
     def row(self) -> str:
         """The name of the database row whose lock timed out, or an empty string if the row is unknown."""
         return self.details.get("row", "")
+
+
+class HandlerTimeoutError(UnavailableError):
+    """An error for a handler that missed its timeout and was rolled back. Unlike an outage, it counts as a failure."""
+
+    default_code = "handler-timeout"
 
 
 class InDoubtError(DockyardError):

@@ -33,9 +33,8 @@ class _ConnectionWriter:
 class Transaction:
     """A handler's access to the service's database. Everything done through it commits together or not at all.
 
-    The framework commits after the handler returns, and discards the handler's writes if it raises. Handlers that run
-    at the same time may share one database transaction (group commit), and one may run again if another fails. A
-    handler must therefore have no effect outside the transaction, and must not call another service.
+    The framework commits after the handler returns, and discards the handler's writes if it raises. A call that did not
+    commit may run again, so a handler should have no effect outside the transaction.
 
     Attributes:
         id: In an action or saga step, the id of the distributed transaction. In a subscription, the event's key. In a
@@ -129,7 +128,7 @@ class Transaction:
         return await tracking.load(self, cls, aggregate_id, expected_version)
 
     def defer(self, writer: Callable[[Connection, list[ItemT]], Awaitable[None]], item: ItemT) -> None:
-        """Buffer a write, so that one statement serves all handlers that share the database transaction.
+        """Buffer a write, so that one statement serves all calls of a group. See `group_commit`.
 
         Args:
             writer: A module-level function. Before the commit, it receives the connection and its buffered items, in

@@ -1,13 +1,13 @@
-"""The limits on new orders: a rate limit per customer, admission control, and grouping into cohorts.
+"""The limits on new orders: a rate limit per customer, and admission control.
 
-An order holds its admission slot from before it is stored until its checkout ends. See ADR 30 and ADR 37.
+An order holds its admission slot from before it is stored until its checkout ends. See ADR 37.
 """
 
 import asyncio
 
 from dockyard import ServiceContext, UnavailableError
 from dockyard.resilience import AdmissionController, Backpressure, RateLimitPolicy
-from dockyard.runtime import CohortScheduler, reported_lags
+from dockyard.runtime import reported_lags
 from order.domain import OrderStatus
 from order.service import orders, service
 from shop.topics import CHECKOUTS, ORDERS
@@ -47,7 +47,6 @@ def _create_controller(context: ServiceContext) -> AdmissionController:
 
 
 service.admission_control(_create_controller, reject_early=["POST /v1/orders"])
-cohorts = service.resource(lambda context: CohortScheduler(context.clock.monotonic, lambda: context.membership.size))
 
 
 class SlotReleaser:

@@ -3,12 +3,11 @@
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
 
-from sqlalchemy import select, text, union_all
+from sqlalchemy import select, union_all
 from sqlalchemy.dialects.postgresql import insert
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import InDoubtError, ServiceContext, Transaction, UnavailableError
-from dockyard.db import text_arrays
 from dockyard.runtime import Batcher
 from order.models import Product
 from order.service import service
@@ -26,16 +25,16 @@ CACHED_SKUS_MAX = 50_000
 # A cache miss also loads this many subsequent SKUs, which later orders are likely to need.
 PREFETCH_SKU_COUNT = 500
 
-# Prepared SQL, because every batch of new orders runs it.
-SELECT_PRICES = text("SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)").bindparams(
-    *text_arrays("skus")
-)
+
+async def load_products(tx: Transaction, skus: Collection[str]) -> Sequence[Product]:
+    """Load products into the session with one query."""
+    return (await tx.session.scalars(select(Product).where(Product.sku.in_(skus)))).all()
 
 
-async def get_prices(tx: Transaction, skus: Collection[str]) -> dict[str, Money]:
+async def get_prices(tx: Transaction, skus: Iterable[str]) -> dict[str, Money]:
     """Return product prices by SKU. Unknown SKUs are omitted."""
-    rows = await tx.connection.execute(SELECT_PRICES, {"skus": list(skus)})
-    return {sku: Money(price_minor, currency) for sku, price_minor, currency in rows}
+    products = [await tx.session.get(Product, sku) for sku in skus]
+    return {product.sku: Money(product.price_minor, product.currency) for product in products if product}
 
 
 @service.subscribe_batch(CATALOGUE, ProductListed)

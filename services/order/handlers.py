@@ -1,6 +1,5 @@
 """The write side: placing, cancelling and shipping orders. The REST and gRPC APIs call `place` and `cancel`."""
 
-import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -16,8 +15,8 @@ from dockyard.participant import CallResult
 from dockyard.runtime import EnvelopeEncryptor
 from dockyard.telemetry import record_error
 from order import choreography, naive
-from order.admission import cohorts, slots
-from order.catalogue import catalogue, get_prices
+from order.admission import slots
+from order.catalogue import catalogue, get_prices, load_products
 from order.choreography_store import lock_checkouts
 from order.domain import (
     CANCEL_REQUESTED,
@@ -26,17 +25,15 @@ from order.domain import (
     ORDER_ID_PREFIX,
     TWO_PHASE,
     Order,
-    OrderEvent,
     OrderRequest,
     OrderStatus,
 )
-from order.models import OrderRow
+from order.models import OrderRow, Product
 from order.ownership import get_accessible_order
 from order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, CheckoutInput, sagas
 from order.service import orders, service
 from shop import span_attributes
 from shop.events.v1.events_pb2 import ShipmentDispatched
-from shop.money import Money
 from shop.topics import SHIPMENTS
 
 log = logging.getLogger(__name__)
@@ -100,15 +97,15 @@ def _check_coordination(coordination: str) -> None:
 
 
 async def _admit_and_store(new: NewOrder, key: str, fingerprint: bytes) -> CallResult[OrderVersion]:
-    """Store an order under an admission slot. A duplicate request or a definite failure frees the slot at once."""
+    """Store an order under an admission slot. A duplicate, failed or cancelled request frees the slot at once."""
     holds_slot = False
     await service.admission.acquire(new.order_id)
     try:
         result = await place_order.execute(new, key=key, fingerprint=fingerprint)
         holds_slot = not result.replayed
         return result
-    except (InDoubtError, asyncio.CancelledError):
-        # The order may still be stored. If it is not, `on_dropped` frees the slot, or the slot expires.
+    except InDoubtError:
+        # The order may have been stored. If it was not, the slot expires.
         holds_slot = True
         raise
     finally:
@@ -116,14 +113,11 @@ async def _admit_and_store(new: NewOrder, key: str, fingerprint: bytes) -> CallR
             service.admission.release(new.order_id)
 
 
-@service.command(
-    reject_concurrent=True,
-    linger=lambda queued, waited_seconds: cohorts().linger_seconds(queued, waited_seconds),
-    on_dropped=lambda new: service.admission.release(new.order_id),
-)
+@service.command(reject_concurrent=True, group_commit=True)
 async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     """Store an order and start its checkout, in one commit."""
-    order = Order.place(new.order_id, new.request, prices(tx), tx.now)
+    prices = await get_prices(tx, [line.sku for line in new.request.lines])
+    order = Order.place(new.order_id, new.request, prices, tx.now)
     tx.add(order)
     tx.after_commit(lambda: slots().release_when_decided(order.id))
     if order.is_decided:
@@ -135,17 +129,12 @@ async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
         naive.start_checkout(tx, order, new.card)
     else:
         sagas.start(tx, CHECKOUT_SAGAS[order.coordination], order.id, CheckoutInput.of(order, new.card))
-        tx.after_commit(lambda: cohorts().record_started([order.id]))
     return OrderVersion(order.id, order.version)
 
 
 @place_order.prefetch
-async def prices(tx: Transaction, batch: Sequence[NewOrder]) -> dict[str, Money]:
-    """Load the prices for a batch of new orders, and report the batch's duration to the cohort scheduler."""
-    monotonic = service.context.clock.monotonic
-    started_at = monotonic()
-    tx.after_commit(lambda: cohorts().record_batch_duration(monotonic() - started_at))
-    return await get_prices(tx, {line.sku for new in batch for line in new.request.lines})
+async def load_ordered_products(tx: Transaction, group: Sequence[NewOrder]) -> Sequence[Product]:
+    return await load_products(tx, {line.sku for new in group for line in new.request.lines})
 
 
 @place_order.keep_keys
@@ -157,18 +146,6 @@ async def are_pending(tx: Transaction, placed: Sequence[OrderVersion]) -> list[b
     )
     decided = set(await tx.session.scalars(query))
     return [order_id not in decided for order_id in order_ids]
-
-
-@orders.on_event
-def release_next_cohort(tx: Transaction, order: Order, _event: OrderEvent) -> None:
-    """Let waiting orders start once enough checkouts have finished."""
-
-    def record_finished() -> None:
-        cohorts().record_finished([order.id])
-        place_order.recheck_linger()
-
-    if order.is_decided:
-        tx.after_commit(record_finished)
 
 
 async def cancel(order_id: str, reason: str, key: str, wait_seconds: float) -> Order:
@@ -193,6 +170,7 @@ async def cancel(order_id: str, reason: str, key: str, wait_seconds: float) -> O
 @service.command(ordering_key=lambda request: request.order_id, reject_concurrent=True)
 async def cancel_order(tx: Transaction, request: CancelRequest) -> OrderVersion:
     """Start a cancellation saga for a confirmed order. A pending order's checkout compensates itself."""
+    await lock_checkouts(tx, [request.order_id])
     order = await tx.load(Order, request.order_id)
     if order.request_cancel(request.reason, tx.now):
         if order.is_decided:
@@ -201,13 +179,6 @@ async def cancel_order(tx: Transaction, request: CancelRequest) -> OrderVersion:
         elif order.coordination in CHECKOUT_SAGAS:
             await sagas.abort(tx, order.id, CANCEL_REQUESTED, request.reason)
     return OrderVersion(order.id, order.version)
-
-
-@cancel_order.prefetch
-async def load_orders(tx: Transaction, batch: Sequence[CancelRequest]) -> None:
-    order_ids = [request.order_id for request in batch]
-    await lock_checkouts(tx, order_ids)
-    await orders.prefetch(tx, order_ids)
 
 
 async def _wait_for_outcome(result: CallResult[OrderVersion], until: Callable[[Order], bool], deadline: float) -> Order:

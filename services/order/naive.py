@@ -81,7 +81,7 @@ def queue(context: ServiceContext) -> Batcher[NaiveCheckout, None]:
     return batcher
 
 
-@service.command()
+@service.command(group_commit=True)
 async def finish_naive_checkout(tx: Transaction, outcome: Outcome) -> None:
     order = await tx.load(Order, outcome.order_id)
     if outcome.rejection is None:

@@ -59,6 +59,7 @@ CHECKOUT = Saga(
     sensitive=["card"],
     outage_wait_seconds=OUTAGE_TOLERANCE_SECONDS,
     first_step="place-order",
+    group_commit=True,
 )
 CHECKOUT.step(DEDUCT_STOCK, lambda run: run.input.stock_request())
 CHECKOUT.step(CHARGE, lambda run: run.input.charge_request())

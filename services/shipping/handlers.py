@@ -33,7 +33,8 @@ LABELS = ActionLabels(
 service.publishes(SHIPMENTS)
 
 
-@service.action(BOOK_SHIPMENT, labels=LABELS)
+# All bookings of a zone need the same rows, so they share transactions instead of waiting for each other's locks.
+@service.action(BOOK_SHIPMENT, labels=LABELS, group_commit=True)
 async def book(tx: Transaction, request: BookShipment) -> ShipmentBooked:
     # A prepared shipment is invisible until its transaction commits, which happens only for a confirmed order.
     status = ShipmentStatus.RELEASED if tx.mode is ExecutionMode.PREPARE else ShipmentStatus.BOOKED
@@ -72,8 +73,8 @@ async def find_booking(tx: Transaction) -> ShipmentBooked | None:
 
 
 @book.prefetch
-async def locked_days(tx: Transaction, requests: Sequence[BookShipment]) -> dict[str, list[CapacityDay]]:
-    """Lock the bookable days of a batch's zones, and return them by zone. Days that do not exist yet are created.
+async def lock_days(tx: Transaction, requests: Sequence[BookShipment]) -> None:
+    """Lock the bookable days of the requests' zones, and keep them by zone in `session.info`.
 
     The lock on the carriers' zones keeps other transactions from creating the same days or changing the capacity.
     """
@@ -84,10 +85,9 @@ async def locked_days(tx: Transaction, requests: Sequence[BookShipment]) -> dict
         select(CapacityDay).where(CapacityDay.zone.in_(zones), CapacityDay.ship_date.in_(dates)).with_for_update()
     )
     known = {(day.carrier_id, day.zone, day.ship_date): day for day in existing}
-    days: dict[str, list[CapacityDay]] = {zone: [] for zone in zones}
+    days = tx.session.info[CapacityDay] = {zone: list[CapacityDay]() for zone in zones}
     for offer in served:
-        days[offer.zone] += [known.get((offer.carrier_id, offer.zone, on)) or _add_day(tx, offer, on) for on in dates]
-    return days
+        days[offer.zone] += [known.get((offer.carrier_id, offer.zone, on)) or _new_day(offer, on) for on in dates]
 
 
 async def _lock_zones(tx: Transaction, zones: set[str]) -> Sequence[CarrierZone]:
@@ -95,12 +95,11 @@ async def _lock_zones(tx: Transaction, zones: set[str]) -> Sequence[CarrierZone]
     return (await tx.session.scalars(query.with_for_update())).all()
 
 
-def _add_day(tx: Transaction, offer: CarrierZone, ship_date: date) -> CapacityDay:
-    day = CapacityDay(
+def _new_day(offer: CarrierZone, ship_date: date) -> CapacityDay:
+    """Return a day without bookings. It is stored with its first one."""
+    return CapacityDay(
         carrier_id=offer.carrier_id, zone=offer.zone, ship_date=ship_date, booked=0, capacity=offer.parcels_per_day
     )
-    tx.session.add(day)
-    return day
 
 
 def _add_shipment(tx: Transaction, request: BookShipment, status: ShipmentStatus) -> ShipmentBooked:
@@ -109,8 +108,9 @@ def _add_shipment(tx: Transaction, request: BookShipment, status: ShipmentStatus
     address = {name: getattr(request.address, name) for name in ADDRESS_FIELDS}
     zone, parcels = request.address.zone, request.parcels or 1
     domain.check_booking(address, parcels)
-    day = domain.choose_slot(zone, parcels, locked_days(tx)[zone])
+    day = domain.choose_slot(zone, parcels, tx.session.info[CapacityDay][zone])
     day.booked += parcels
+    tx.session.add(day)
     shipment_id = tx.new_id("shp")
     shipment = Shipment(
         shipment_id=shipment_id,

@@ -1,6 +1,6 @@
 """The execution of a service's choreography rules: from delivered events to commands, and from outcomes to events."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any
 
@@ -19,7 +19,7 @@ from dockyard.messaging.topics import Topic
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.participant.pending_outcomes import OutcomeListeners, Pending, RecordedOutcomes
-from dockyard.participant.results import StoredResult, from_outcome, known_result, record_outcomes
+from dockyard.participant.results import from_outcome, known_result, record_outcomes, to_stored
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
@@ -48,13 +48,19 @@ class RuleRunner:
         self._rules = {_trigger_name(rule.topic, rule.on): rule for rule in rules}
         self._coordinator = coordinator
 
-    def create_subscriptions(self) -> list[Subscription]:
-        """Return one subscription per topic, so that the commands of a batch take their locks together."""
+    def create_subscriptions(self, has_group_commit: Callable[[str], bool]) -> list[Subscription]:
+        """Return one subscription per topic. Its events share transactions if all its actions have group commit."""
+
+        def is_grouped(topic: Topic) -> bool:
+            return all(has_group_commit(rule.action.name) for rule in self._rules.values() if rule.topic is topic)
+
         event_types: dict[Topic, list[type]] = {}
         for rule in self._rules.values():
             event_types.setdefault(rule.topic, []).append(rule.on)
         return [
-            Subscription(topic, types, partial(self._handle, topic), partial(self._accepts, topic))
+            Subscription(
+                topic, types, partial(self._handle, topic), partial(self._accepts, topic), partial(is_grouped, topic)
+            )
             for topic, types in event_types.items()
         ]
 
@@ -110,7 +116,7 @@ class RuleRunner:
         claim = BarrierClaimRequest(key, fingerprint, action=rule.action.name, coordinator=self._coordinator)
         barrier = unit.context.safeguards.barrier(unit.connection)
         (verdict,) = await barrier.claim([claim])
-        outcome = known_result(verdict) or StoredResult(None, error.code, error.message, dict(error.details))
+        outcome = known_result(verdict) or to_stored(error)
         await record_outcomes(barrier, [(key, verdict, outcome)])
         return from_outcome(outcome, rule.action.result_codec)
 

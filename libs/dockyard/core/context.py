@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -10,7 +10,7 @@ from dockyard.auth.grpc_guards import peer_metadata
 from dockyard.cluster.lease_store_factory import open_lease_store
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.db.database import Database
+from dockyard.db.database import Database, DatabaseTimeouts
 from dockyard.errors import StartupError
 from dockyard.grpc.client import create_channel
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
@@ -27,6 +27,9 @@ T = TypeVar("T")
 
 # One connection for notifications and one for lease renewal, in a pool of their own so that load cannot delay them.
 CLUSTER_POOL_SIZE = 2
+SHORT_LOCK_POOL_SIZE, RESERVED_POOL_SIZE = 4, 2
+# For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
+SHORT_LOCK_TIMEOUT_SECONDS = 0.1
 
 
 def commit_failpoints(service: str) -> tuple[str, str]:
@@ -44,7 +47,8 @@ class ServiceContext:
         clock: The source of time.
         ids: The generator of time-sortable ids.
         database: The main connection pool.
-        short_lock_database: A small pool with a short lock timeout, for work that must not wait for locks.
+        short_lock_database: A small pool with a short lock timeout, for handlers that must not wait for locks.
+        reserved_database: A small pool that runs no handlers, for the saga log and for ending prepared transactions.
         cluster_database: A small pool for leases and notifications.
         membership: The live replicas. Only a coordinator joins; otherwise every replica regards itself as the leader.
         safeguards: The implementations of the barrier, the inbox and the other safeguards.
@@ -57,6 +61,7 @@ class ServiceContext:
     ids: IdGenerator
     database: Database
     short_lock_database: Database
+    reserved_database: Database
     cluster_database: Database
     membership: ClusterMembership
     safeguards: "SafeguardFactories"
@@ -123,7 +128,8 @@ class ServiceContext:
             await unit.flush()
             failpoint(before_commit)
         failpoint(after_commit)
-        unit.notify_committed()
+        if not connection.is_prepared:  # Any replica may commit a prepared transaction, or roll it back.
+            unit.notify_committed()
 
 
 @asynccontextmanager
@@ -132,14 +138,22 @@ async def open_context(
 ) -> AsyncIterator[ServiceContext]:
     """Create a service's context, whose pools connect on first use, and close all its resources on exit."""
     url, application = settings.database_url, f"dockyard-{name}"
-    open_pool = partial(Database.open, url, breakpoint_seconds=settings.breakpoint_seconds)
+    timeouts = DatabaseTimeouts(
+        settings.database_lock_timeout_seconds,
+        settings.database_statement_timeout_seconds,
+        settings.database_idle_transaction_timeout_seconds,
+        settings.breakpoint_seconds,
+    )
+    open_pool = partial(Database.open, url, timeouts=timeouts)
     database = open_pool(settings.database_pool_size, application)
-    short_lock_database = Database.open_short_lock_pool(url, application, settings.breakpoint_seconds)
+    short_timeouts = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
+    short_lock_database = open_pool(SHORT_LOCK_POOL_SIZE, application, timeouts=short_timeouts, pool="short_lock")
+    reserved_database = open_pool(RESERVED_POOL_SIZE, application, pool="reserved")
     cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
     # Twice, because a pause can begin when part of the lease has passed.
     lease_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
     async with AsyncExitStack() as stack:
-        for pool in (database, short_lock_database, cluster_database):
+        for pool in (database, short_lock_database, reserved_database, cluster_database):
             stack.push_async_callback(pool.close)
         certificates = get_certificate_store(settings.tls_directory)
         verify = certificates.for_http_client() if certificates else None
@@ -153,6 +167,7 @@ async def open_context(
             ids=IdGenerator(clock),
             database=database,
             short_lock_database=short_lock_database,
+            reserved_database=reserved_database,
             cluster_database=cluster_database,
             membership=ClusterMembership(leases, clock),
             safeguards=safeguards,

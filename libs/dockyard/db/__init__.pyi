@@ -1,5 +1,4 @@
 from .backlog_monitor import BacklogMonitor as BacklogMonitor
-from .batch_sql import RowLockingQuery as RowLockingQuery
 from .batch_sql import bigint_arrays as bigint_arrays
 from .batch_sql import boolean_arrays as boolean_arrays
 from .batch_sql import integer_arrays as integer_arrays

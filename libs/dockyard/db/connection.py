@@ -4,18 +4,19 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from types import MappingProxyType
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 import asyncpg
-from sqlalchemy import Select, TextClause, event, exc
+from sqlalchemy import TextClause, event, exc
+from sqlalchemy.engine import ExecutionContext
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
-from sqlalchemy.orm import ORMExecuteState, Session
-from sqlalchemy.sql.selectable import ForUpdateArg
 
 from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
-from dockyard.db.errors import DATABASE_ERRORS, is_connection_lost, is_pool_stale
+from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
+from dockyard.db.session import IS_QUERY, HandlerSession
 from dockyard.errors import InDoubtError
+from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import metrics
 
 __all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
@@ -25,24 +26,11 @@ NO_VALUES: Values = MappingProxyType({})
 LISTEN_PING_INTERVAL_SECONDS = 30.0
 # These are not planned, so they need no change of the planner settings.
 SAVEPOINT_COMMANDS = ("SAVEPOINT ", "RELEASE SAVEPOINT ", "ROLLBACK TO SAVEPOINT ")
+READ_ONLY_OPTIONS = {IS_QUERY: True}
 # Returns the previous value.
 DISABLE_STATEMENT_TIMEOUT = "SELECT current_setting('statement_timeout'), set_config('statement_timeout', '0', false)"
 
-
-class _SharedSession(Session):
-    """A session that several handlers may use in turn, in a transaction that it does not own."""
-
-    def commit(self) -> None:
-        """Only flush. A real commit would release the savepoint that undoes a failed handler's writes."""
-        self.flush()
-
-
-@event.listens_for(_SharedSession, "do_orm_execute")
-def _refresh_locked_rows(state: ORMExecuteState) -> None:
-    """Make a locking query overwrite objects that are already loaded, as they may have changed before the lock."""
-    query = state.statement
-    if isinstance(query, Select) and any(isinstance(part, ForUpdateArg) for part in query.get_children()):
-        state.update_execution_options(populate_existing=True)
+_monotonic = SystemClock().monotonic
 
 
 class Connection:
@@ -51,26 +39,42 @@ class Connection:
     Application code uses `session`, an ordinary `AsyncSession`. `execute`, `scalar` and `count` run fixed statements:
     module-level `text()` constants that find their rows by index. In a transaction both see each other's writes and
     commit together.
+
+    Attributes:
+        raw_statement_count: The number of statements that were neither ORM queries nor flushes, and may have written.
+        keep_alive_seconds: How often `keep_alive` must be called.
     """
 
     def __init__(
-        self, pooled: AsyncConnection, driver: "asyncpg.Connection[Any]", on_stale: Callable[[], None]
+        self,
+        pooled: AsyncConnection,
+        driver: "asyncpg.Connection[Any]",
+        on_stale: Callable[[], None],
+        settings_sql: str,
+        idle_seconds_max: float,
     ) -> None:
+        self.raw_statement_count = 0
+        self.keep_alive_seconds = idle_seconds_max / 4
         self._pooled = pooled
         self._driver = driver
         self._on_stale = on_stale
+        self._settings_sql = settings_sql
         self._transaction: AsyncTransaction | None = None
+        self._savepoint: AsyncTransaction | None = None
         self._session: AsyncSession | None = None
+        self._is_listening = False
         self._is_planner_tuned: bool | None = False  # None if unknown.
-        self._has_failed = False
+        self._may_have_failed = False
         self._prepare_as = ""
+        self._used_at = _monotonic()
+        self._ping_lock = asyncio.Lock()
 
     @property
     def session(self) -> AsyncSession:
         """The SQLAlchemy ORM session that works inside the connection's open database transaction.
 
-        It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes,
-        and `session.rollback()` aborts the whole transaction; use `session.begin_nested()` to undo part of it.
+        It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes.
+        After `session.rollback()` nothing more can be written; use `session.begin_nested()` to undo only a part.
         A query with `with_for_update` refreshes the objects that it locks.
         """
         if self._transaction is None:
@@ -78,13 +82,62 @@ class Connection:
         if self._session is None:
             self._session = AsyncSession(
                 self._pooled,
-                sync_session_class=_SharedSession,
+                sync_session_class=HandlerSession,
                 expire_on_commit=False,
                 join_transaction_mode="rollback_only",
             )
-            event.listen(self._pooled.sync_connection, "before_cursor_execute", self._restore_planner)
+            self._may_have_failed = True
+        if not self._is_listening:
+            self._is_listening = True
+            event.listen(self._pooled.sync_connection, "before_cursor_execute", self._before_session_statement)
             event.listen(self._pooled.sync_connection, "rollback_savepoint", self._forget_planner_settings)
         return self._session
+
+    @property
+    def handler_session(self) -> HandlerSession:
+        """The synchronous session under `session`."""
+        return cast(HandlerSession, self.session.sync_session)
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the connection was lost or terminated, which has rolled back its transaction."""
+        return bool(self._driver.is_closed())
+
+    @property
+    def is_prepared(self) -> bool:
+        """Whether the transaction ends with PREPARE TRANSACTION."""
+        return bool(self._prepare_as)
+
+    async def end_session(self) -> None:
+        """Flush the session. The next use of `session` gets a new one, which has no objects."""
+        await self._flush()
+        self._session = None
+
+    async def reset_settings(self) -> None:
+        """Undo every `SET` and `SET LOCAL` of the application."""
+        await self._flush()
+        await self._wait_for_ping()
+        with self._using_driver():
+            await self._driver.execute(f"RESET ROLE; RESET ALL; {self._settings_sql}")
+        self._is_planner_tuned = False
+
+    async def keep_alive(self) -> None:
+        """Send an empty statement if the transaction has been idle for a while, so that the server does not end it.
+
+        A frozen process sends none, so the server soon releases its locks.
+        """
+        if _monotonic() - self._used_at < self.keep_alive_seconds or not self._is_in_use():
+            return
+        async with self._ping_lock:
+            # A running statement makes this fail harmlessly. The handler meets any other error at its next statement.
+            with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError, OSError):
+                await self._driver.execute("SELECT")
+        self._used_at = _monotonic()
+
+    async def terminate(self) -> None:
+        """Close the connection at once. This rolls back its transaction, whichever task is still using it."""
+        self._driver.terminate()
+        await self._pooled.invalidate()
 
     async def execute(self, statement: TextClause, values: Values = NO_VALUES) -> Rows:
         """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
@@ -123,19 +176,26 @@ class Connection:
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
-        """Run the block in a SQL savepoint, so that an exception rolls back only the block's own work.
+        """Run the block in a SQL savepoint and a new session, so that an exception rolls back only the block's work.
 
         Raises:
             RuntimeError: If the block ends normally although its work has been rolled back.
         """
-        async with self.session.begin_nested() as savepoint:
-            await self.session.connection()  # The session would otherwise send SAVEPOINT only with its first query.
-            yield
-            if not savepoint.is_active:
-                raise RuntimeError(
-                    "the writes were rolled back, because the session was closed or a failed flush was ignored;"
-                    " use `session.begin_nested()` to recover from a database error"
-                )
+        await self.end_session()
+        outer, may_have_failed = self._savepoint, self._may_have_failed
+        try:
+            async with self._pooled.begin_nested() as self._savepoint:
+                try:
+                    yield
+                    await self._flush()
+                except BaseException as error:
+                    if self.is_closed or not isinstance(error, Exception):
+                        await self.terminate()
+                    self._is_planner_tuned = None
+                    raise
+            self._may_have_failed = may_have_failed  # After a swallowed error, RELEASE would have failed.
+        finally:
+            self._savepoint, self._session = outer, None
 
     def prepare_as(self, gid: str) -> None:
         """Make the open transaction end with a two-phase PREPARE TRANSACTION under the id `gid`, instead of COMMIT."""
@@ -145,7 +205,7 @@ class Connection:
         """Call `on_payload` for each PostgreSQL NOTIFY on the channel, until the connection is lost.
 
         Raises:
-            ConnectionResetError: When the connection closes.
+            ConnectionLostError: When the connection closes.
         """
         closed = asyncio.Event()
         self._driver.add_termination_listener(lambda _: closed.set())
@@ -168,7 +228,7 @@ class Connection:
             InDoubtError: If the connection was lost after the commit may have been sent.
         """
         assert self._transaction is not None
-        if self._session is not None or self._has_failed:
+        if self._may_have_failed:
             await self._flush()
             # After a swallowed error, PostgreSQL silently turns COMMIT into a rollback. This query fails instead.
             with self._using_driver():
@@ -204,28 +264,46 @@ class Connection:
         try:
             try:
                 yield
-            except (asyncpg.InterfaceError, exc.InterfaceError, RuntimeError) as error:
+            except (asyncpg.InterfaceError, exc.InterfaceError, RuntimeError, OSError) as error:
                 # asyncpg and uvloop raise these when the socket has closed under them.
-                raise ConnectionResetError(str(error)) from error
+                is_misuse = isinstance(error, asyncpg.InterfaceError) and not self._driver.is_closed()
+                if is_misuse or isinstance(error, ConnectionLostError):
+                    raise
+                raise ConnectionLostError(str(error)) from error
             if self._driver.is_closed():  # See `replication.close_if_unconfirmed`.
-                raise ConnectionResetError("the connection was closed")
+                raise ConnectionLostError("the connection was closed")
         except (*DATABASE_ERRORS, asyncio.CancelledError) as error:
-            self._has_failed = True
+            self._may_have_failed = True
             if is_pool_stale(error):
                 self._on_stale()
             if is_connection_lost(error) or isinstance(error, asyncio.CancelledError):
                 self._driver.terminate()
             raise
 
+    def _is_in_use(self) -> bool:
+        return not self._driver.is_closed() and bool(self._driver.is_in_transaction())
+
     async def _flush(self) -> None:
-        if self._pooled.closed or (self._transaction is not None and not self._transaction.is_active):
-            raise RuntimeError("this transaction has ended or was rolled back")
+        innermost = self._savepoint or self._transaction
+        if self._pooled.closed or (innermost is not None and not innermost.is_active):
+            raise RuntimeError(
+                "this transaction has ended or was rolled back, for example by `session.close()` or a failed flush;"
+                " use `session.begin_nested()` to recover from a database error"
+            )
         if self._session is not None:
             await self._session.flush()
 
+    async def _wait_for_ping(self) -> None:
+        self._used_at = _monotonic()
+        if self._ping_lock.locked():
+            async with self._ping_lock:
+                pass
+
     async def _before_fixed_statement(self) -> None:
         await self._flush()
+        await self._wait_for_ping()
         metrics.DATABASE_STATEMENTS.inc()
+        self.raw_statement_count += 1
         if self._transaction is not None and not self._is_planner_tuned:
             self._is_planner_tuned = False  # Nothing needs to be restored before this statement.
             # As the first statement that SQLAlchemy sees, this also makes it send BEGIN.
@@ -233,11 +311,19 @@ class Connection:
                 await self._pooled.exec_driver_sql(fixed.TUNE_PLANNER)
             self._is_planner_tuned = True
 
-    def _restore_planner(self, connection: Any, _cursor: object, statement: str, *_: object) -> None:
-        """Restore the server's default query planner settings before the ORM session runs a statement."""
+    def _before_session_statement(
+        self, connection: Any, _cursor: object, statement: str, _values: object, context: ExecutionContext, _many: bool
+    ) -> None:
+        """Count a statement that SQLAlchemy is about to send, and restore the server's planner settings for it."""
+        self._used_at = _monotonic()
+        if self._ping_lock.locked():
+            connection.connection.dbapi_connection.run_async(lambda _: self._wait_for_ping())
+        if self._session is not None and not self.handler_session.is_flushing:
+            self.handler_session.require_flushed()
+            self.raw_statement_count += not context.execution_options.get(IS_QUERY)
         if self._is_planner_tuned is not False and not statement.startswith(SAVEPOINT_COMMANDS):
             self._is_planner_tuned = False
-            connection.exec_driver_sql(fixed.RESTORE_PLANNER)
+            connection.exec_driver_sql(fixed.RESTORE_PLANNER, execution_options=READ_ONLY_OPTIONS)
 
     def _forget_planner_settings(self, *_: object) -> None:
         """Record that rolling back to a savepoint has brought back the query planner settings of that time."""

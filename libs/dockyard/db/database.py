@@ -5,6 +5,7 @@ See docs/postgresql.md.
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from typing import Any
 
 import asyncpg
@@ -16,21 +17,14 @@ from sqlalchemy.pool import ConnectionPoolEntry
 
 from dockyard.db import postgres, replication
 from dockyard.db.connection import Connection, Rows, Values, quote_literal
-from dockyard.db.errors import DATABASE_ERRORS, is_connection_lost, is_pool_stale, translate_errors
-from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale, translate_errors
+from dockyard.errors import InDoubtError, UnavailableError, ceil_ms
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import current_request
 from dockyard.telemetry import metrics
 
-STATEMENT_TIMEOUT_MS = 10_000
-LOCK_TIMEOUT_MS = 5_000
-# For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
-SHORT_LOCK_TIMEOUT_MS = 100
-SHORT_LOCK_POOL_SIZE = 4
-# Releases a frozen process's locks before its lease expires and before other transactions time out on them.
-IDLE_IN_TRANSACTION_TIMEOUT_MS = 3_000
-# The client's own limit, for a server or network that has stopped responding.
-RESPONSE_TIMEOUT_SECONDS = STATEMENT_TIMEOUT_MS / 1000 + 2
+# How much longer than a statement's timeout the client waits for a server or network that has stopped responding.
+RESPONSE_MARGIN_SECONDS = 2.0
 POOL_TIMEOUT_SECONDS = 5.0
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
 IDLE_SECONDS_MAX = 30.0
@@ -42,7 +36,6 @@ PREPARED_STATEMENT_TTL_SECONDS = 30
 SESSION_SETTINGS = {
     "default_transaction_isolation": "read committed",
     "standard_conforming_strings": "on",
-    "statement_timeout": str(STATEMENT_TIMEOUT_MS),
     "idle_session_timeout": "0",
     "client_min_messages": "warning",
 }
@@ -54,6 +47,37 @@ DESCRIBE_SERVER = "SELECT pg_postmaster_start_time()::text, current_setting('syn
 IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
 
 _monotonic = SystemClock().monotonic
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseTimeouts:
+    """The timeouts of a pool's connections, in seconds. `ServiceSettings` documents the first three.
+
+    Attributes:
+        breakpoint_seconds: Added to the time that a transaction may be idle, and that a response may take.
+    """
+
+    lock_seconds: float = 4.0
+    statement_seconds: float = 10.0
+    idle_transaction_seconds: float = 3.0
+    breakpoint_seconds: float = 0.0
+
+    @property
+    def response_seconds(self) -> float:
+        """How long the client waits for the response to a statement."""
+        return self.statement_seconds + RESPONSE_MARGIN_SECONDS + self.breakpoint_seconds
+
+    def to_settings(self) -> dict[str, str]:
+        """Return the timeouts as PostgreSQL settings."""
+        seconds = {
+            "lock_timeout": self.lock_seconds,
+            "statement_timeout": self.statement_seconds,
+            "idle_in_transaction_session_timeout": self.idle_transaction_seconds + self.breakpoint_seconds,
+        }
+        return {name: str(ceil_ms(value)) for name, value in seconds.items()}
+
+
+DEFAULT_TIMEOUTS = DatabaseTimeouts()
 
 
 class Database:
@@ -74,14 +98,15 @@ class Database:
         pool_size: int,
         application_name: str,
         settings: Mapping[str, str],
-        response_timeout_seconds: float,
+        timeouts: DatabaseTimeouts,
     ) -> None:
         self.name = postgres.database_name(url)
         self.server_id = ""
         self._url = url
         self._application_name = application_name
-        self._settings = settings
-        self._response_timeout_seconds = response_timeout_seconds
+        assignments = (f"set_config('{name}', {quote_literal(value)}, false)" for name, value in settings.items())
+        self._settings_sql = f"SELECT {', '.join(assignments)}; {ENSURE_SYNCHRONOUS_COMMIT}"
+        self._timeouts = timeouts
         self._stale_before = 0.0
         self.engine = create_async_engine(
             "postgresql+asyncpg://",
@@ -104,10 +129,9 @@ class Database:
         pool_size: int,
         application_name: str,
         *,
-        lock_timeout_ms: int = LOCK_TIMEOUT_MS,
+        timeouts: DatabaseTimeouts = DEFAULT_TIMEOUTS,
         pool: str = "ordinary",
         first_schema: str = "",
-        breakpoint_seconds: float = 0.0,
     ) -> "Database":
         """Create a database connection pool that connects on first use.
 
@@ -115,39 +139,17 @@ class Database:
             url: A libpq URL.
             pool_size: Maximum number of connections.
             application_name: Shown in `pg_stat_activity`.
-            lock_timeout_ms: How long a statement waits for a lock before it raises `LockTimeoutError`.
+            timeouts: The timeouts of the connections.
             pool: The pool's label in metrics.
             first_schema: A schema to search before `public`.
-            breakpoint_seconds: Added to the time that a transaction may be idle, and that a response may take.
         """
-        settings = {
-            **SESSION_SETTINGS,
-            "lock_timeout": str(lock_timeout_ms),
-            "idle_in_transaction_session_timeout": str(
-                IDLE_IN_TRANSACTION_TIMEOUT_MS + round(breakpoint_seconds * 1000)
-            ),
-        }
+        settings = SESSION_SETTINGS | timeouts.to_settings()
         if first_schema:
             settings["search_path"] = f"{first_schema}, public"
-        database = cls(url, pool_size, application_name, settings, RESPONSE_TIMEOUT_SECONDS + breakpoint_seconds)
+        database = cls(url, pool_size, application_name, settings, timeouts)
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
         return database
-
-    @classmethod
-    def open_short_lock_pool(cls, url: str, application_name: str, breakpoint_seconds: float = 0.0) -> "Database":
-        """Create a small, separate database connection pool with a short lock timeout.
-
-        Its connections wait only briefly for locks, so one is soon free for work that releases locks.
-        """
-        return cls.open(
-            url,
-            SHORT_LOCK_POOL_SIZE,
-            application_name,
-            lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS,
-            pool="short_lock",
-            breakpoint_seconds=breakpoint_seconds,
-        )
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Connection]:
@@ -172,7 +174,9 @@ class Database:
         with translate_errors(self.name):
             async with self.engine.connect() as pooled:
                 driver = (await pooled.get_raw_connection()).driver_connection
-                connection = Connection(pooled, driver, self._mark_stale)
+                connection = Connection(
+                    pooled, driver, self._mark_stale, self._settings_sql, self._timeouts.idle_transaction_seconds
+                )
                 try:
                     current_request().raise_if_expired()
                     yield connection
@@ -230,7 +234,7 @@ class Database:
         driver = await postgres.connect(
             self._url,
             target_session_attrs="read-write",
-            command_timeout=self._response_timeout_seconds,
+            command_timeout=self._timeouts.response_seconds,
             max_cached_statement_lifetime=PREPARED_STATEMENT_TTL_SECONDS,
             server_settings={"application_name": self._application_name},
         )
@@ -242,15 +246,12 @@ class Database:
         return driver
 
     async def _set_up_session(self, driver: "asyncpg.Connection[Any]") -> None:
-        settings = ", ".join(
-            f"set_config('{name}', {quote_literal(value)}, false)" for name, value in self._settings.items()
-        )
         driver.add_log_listener(replication.close_if_unconfirmed)
-        await driver.execute(f"SELECT {settings}; {ENSURE_SYNCHRONOUS_COMMIT}")
+        await driver.execute(self._settings_sql)
         ((server_id, has_synchronous_standbys),) = await driver.fetch(DESCRIBE_SERVER)
         if has_synchronous_standbys:
             await replication.wait_until_replicated(driver, self.name)
-            await driver.execute(f"SELECT {settings}")
+            await driver.execute(self._settings_sql)
         self.server_id = server_id
 
     def _on_checkout(self, _dbapi: object, entry: ConnectionPoolEntry, _proxy: object) -> None:
@@ -267,7 +268,8 @@ class Database:
         entry.info["returned_at"] = _monotonic()
 
     def _on_error(self, context: ExceptionContext) -> None:
-        if is_pool_stale(context.sqlalchemy_exception or context.original_exception):
+        error = context.sqlalchemy_exception or context.original_exception
+        if isinstance(error, OSError) or is_pool_stale(error):
             self._mark_stale()
         connection = context.connection
         if context.is_disconnect and context.statement is None and connection and not connection.invalidated:
@@ -275,6 +277,8 @@ class Database:
             # wait for a standby, and so makes the commit visible.
             driver: Any = connection.connection.driver_connection
             driver.terminate()
+        if isinstance(error, OSError):
+            raise ConnectionLostError(str(error)) from error
 
     def _mark_stale(self) -> None:
         self._stale_before = _monotonic()

@@ -8,12 +8,17 @@ from sqlalchemy import exc
 
 from dockyard.errors import DockyardError, LockTimeoutError, OverloadedError, UnavailableError
 
-DATABASE_ERRORS = (PostgresError, InternalClientError, exc.DBAPIError, OSError)
+
+class ConnectionLostError(ConnectionError):
+    """An error of the database driver's socket. Any other `OSError` or `TimeoutError` is the application's own."""
+
+
+DATABASE_ERRORS = (PostgresError, InternalClientError, exc.DBAPIError, ConnectionLostError)
 
 # SQLSTATE codes and classes, from appendix A of the PostgreSQL manual.
-LOCK_TIMEOUT, DEADLOCK, READ_ONLY = "55P03", "40P01", "25006"
-# Serialization failure, deadlock, statement timeout.
-RETRY_STATES = ("40001", DEADLOCK, "57014")
+LOCK_TIMEOUT, STATEMENT_TIMEOUT, DEADLOCK, READ_ONLY = "55P03", "57014", "40P01", "25006"
+# The first is a serialization failure.
+RETRY_STATES = ("40001", DEADLOCK, STATEMENT_TIMEOUT)
 # Connection failure, server shutdown, transaction timeouts.
 CONNECTION_LOST_STATES = ("08", "57P", "25P03", "25P04")
 # Out of memory, disk space or connections.
@@ -38,7 +43,7 @@ def translate_errors(name: str) -> Iterator[None]:
 
 def _translate(name: str, error: BaseException) -> DockyardError | None:
     state, cause = sqlstate(error), _driver_error(error)
-    if isinstance(cause, TimeoutError):
+    if isinstance(cause, TimeoutError) or isinstance(error.__cause__, TimeoutError):
         return UnavailableError(f"database {name} does not respond")
     if is_connection_lost(error):
         return UnavailableError(f"the connection to database {name} was lost")
@@ -60,9 +65,9 @@ def is_connection_lost(error: BaseException) -> bool:
     """
     if isinstance(error, exc.DBAPIError) and error.connection_invalidated:
         return True
-    return isinstance(_driver_error(error), OSError | InternalClientError) or sqlstate(error).startswith(
-        CONNECTION_LOST_STATES
-    )
+    if isinstance(error, DATABASE_ERRORS) and isinstance(_driver_error(error), OSError | InternalClientError):
+        return True
+    return sqlstate(error).startswith(CONNECTION_LOST_STATES)
 
 
 def is_pool_stale(error: BaseException) -> bool:

@@ -1,7 +1,8 @@
 """The declaration of a projection, and what queries on its read model need for read-your-writes consistency."""
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 from sqlalchemy import BigInteger, ColumnElement, Table, column, exists, func, select, table
@@ -17,9 +18,13 @@ from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.eventsourcing.tracking import Listeners
+from dockyard.execution.signatures import check_handler, name_of
+from dockyard.execution.watchdog import HandlerCall, Watchdog, check_timeout
 
 EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
 BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
+# Calls an application's handler for some events, under a watchdog.
+Applier = Callable[[Watchdog, Connection, Sequence[RecordedEvent]], Coroutine[Any, Any, None]]
 
 # The name becomes part of a PostgreSQL schema name, which has at most 63 characters.
 NAME_LENGTH_MAX = 50
@@ -37,6 +42,7 @@ class Projection:
 
     Attributes:
         name: The name in metrics, in the admin API and in `dockyard rebuild-projection`.
+        function: The decorated function, which a unit test can call.
     """
 
     def __init__(
@@ -44,7 +50,8 @@ class Projection:
         name: str,
         of: type[Aggregate] | Sequence[type[Aggregate]],
         tables: Sequence[Any],
-        handler: BatchHandler,
+        function: Callable[..., Awaitable[None]],
+        applier: Applier,
         get_context: Callable[[], ServiceContext],
     ) -> None:
         if not NAME_PATTERN.fullmatch(name):
@@ -54,7 +61,8 @@ class Projection:
         self.name = name
         self._classes = {definition_of(cls).name: cls for cls in ([of] if isinstance(of, type) else of)}
         self._tables = [item if isinstance(item, Table) else item.__table__ for item in tables]
-        self._handler = handler
+        self.function = function
+        self._applier = applier
         self._get_context = get_context
 
     async def catch_up(self, position: int | None = None, *, timeout_seconds: float = CATCH_UP_TIMEOUT_SECONDS) -> None:
@@ -135,15 +143,34 @@ class Projection:
         )
 
     async def _apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
-        await self._handler(connection, [to_recorded(self._classes[event.stream_type], event) for event in events])
+        recorded = [to_recorded(self._classes[event.stream_type], event) for event in events]
+        watchdog = Watchdog(self._get_context().settings, connection)
+        await watchdog.run(self._applier(watchdog, connection, recorded))
 
 
-def for_each_event(handler: EventHandler) -> BatchHandler:
-    """Adapt a handler of one event to a handler of batches."""
+def for_each_event(handler: EventHandler, timeout_seconds: float | None) -> Applier:
+    """Adapt a handler of one event. Each event gets a new session, and none of the others' database settings."""
+    check_handler(handler, "session", "event")
+    check_timeout(timeout_seconds)
 
-    async def apply(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+    async def apply(watchdog: Watchdog, connection: Connection, events: Sequence[RecordedEvent]) -> None:
         for event in events:
-            await handler(connection.session, event)
-        await connection.session.flush()
+            statement_count = connection.raw_statement_count
+            run = partial(handler, connection.session, event)
+            await watchdog.call(HandlerCall(name_of(handler), run, timeout_seconds))
+            await connection.end_session()
+            if connection.raw_statement_count != statement_count:
+                await connection.reset_settings()
+
+    return apply
+
+
+def for_each_batch(handler: BatchHandler, timeout_seconds: float | None) -> Applier:
+    """Adapt a handler of batches."""
+    check_handler(handler, "connection", "events")
+    check_timeout(timeout_seconds)
+
+    async def apply(watchdog: Watchdog, connection: Connection, events: Sequence[RecordedEvent]) -> None:
+        await watchdog.call(HandlerCall(name_of(handler), partial(handler, connection, events), timeout_seconds))
 
     return apply

@@ -11,11 +11,11 @@ from itertools import groupby
 
 from sqlalchemy import Double, bindparam, text
 
-from dockyard.db.batch_sql import RowLockingQuery, text_arrays
+from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.db.errors import DATABASE_ERRORS, sqlstate
-from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.db.errors import DATABASE_ERRORS, sqlstate, translate_errors
+from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
@@ -27,9 +27,10 @@ RETRY_DELAY_SECONDS_MAX = 3600.0
 # Maximum number of quarantined streams retried in one transaction.
 RETRY_BATCH_SIZE_MAX = 20
 REASON_LENGTH_MAX = 500
-# The SQLSTATE classes that a single event can cause: data exceptions, constraint violations, and exceeded limits such
-# as the size of an index entry.
-BAD_DATA_SQLSTATES = ("22", "23", "54")
+# The SQLSTATE classes that show a mismatch between the code and the database, which no single event causes.
+SCHEMA_SQLSTATES = ("0A", "3F", "42")
+# Makes a deferred constraint fail in the savepoint of the stream that violates it, and not at the commit.
+CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED"
 
 log = get_logger(__name__)
 
@@ -44,11 +45,7 @@ STATE_SQL = """
               FROM quarantined_streams WHERE projection = projections.name) AS quarantine
      WHERE name = ANY(:names)
 """
-LOCK_STATE = RowLockingQuery(
-    STATE_SQL,
-    text_arrays("names"),
-    of="projections",
-)
+LOCK_STATE = text(f"{STATE_SQL} FOR UPDATE OF projections").bindparams(*text_arrays("names"))
 SELECT_STATE = text(f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state").bindparams(  # noqa: S608
     *text_arrays("names")
 )
@@ -106,6 +103,8 @@ class ProjectionUpdater:
         self._name = name
         self._apply = apply
         self._is_first_run = True
+        # The errors of streams whose handler has ended its transaction, as a timeout does. The next one records them.
+        self._unrecorded: dict[str, Exception] = {}
 
     async def load_state(self) -> tuple[EventPage, QuarantineStats]:
         """Return the read model's event position and statistics on its failed streams, without applying events.
@@ -122,7 +121,7 @@ class ProjectionUpdater:
         An error caused by one event sets its stream aside (quarantine) for a later retry. All other errors propagate.
         """
         try:
-            page, quarantine = await self._advance(self._apply)
+            page, quarantine = await self._advance(self._apply_per_stream if self._unrecorded else self._apply)
         except Exception as error:
             if not _is_poison_event_error(error):
                 raise
@@ -143,7 +142,11 @@ class ProjectionUpdater:
 
     async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         async with self._database.transaction() as connection:
-            return await self._advance_in(connection, apply)
+            advanced = await self._advance_in(connection, apply)
+        # The errors from a retry of quarantined streams are left for the next retry.
+        for event in advanced[0].events:
+            self._unrecorded.pop(event.stream_id, None)
+        return advanced
 
     async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         position, quarantine = await self._lock_checkpoint(connection)
@@ -166,9 +169,7 @@ class ProjectionUpdater:
         if self._is_first_run:
             await connection.execute(INSERT_CHECKPOINT, {"name": self._name})
             await connection.execute(MARK_ALL_DUE, {"name": self._name})
-        ((_, position, *quarantine),), _ = await LOCK_STATE.lock_rows(
-            connection, {"names": [self._name]}, wait_for_locks=True
-        )
+        ((_, position, *quarantine),) = await connection.execute(LOCK_STATE, {"names": [self._name]})
         return position, QuarantineStats(*quarantine)
 
     async def _find_quarantined(self, connection: Connection, stream_ids: Collection[str]) -> Collection[str]:
@@ -197,6 +198,7 @@ class ProjectionUpdater:
                         "projection released a quarantined stream",
                         extra={"projection": self._name, "stream_id": stream_id},
                     )
+        self._unrecorded.clear()
 
     async def _load_stream(self, connection: Connection, stream_id: str) -> Sequence[StoredEvent]:
         """Load the events with this stream id, of every stream type that the projection reads, in global order."""
@@ -207,18 +209,34 @@ class ProjectionUpdater:
 
     async def _apply_or_quarantine(self, connection: Connection, stream_id: str, events: Sequence[StoredEvent]) -> bool:
         """Apply one event stream's events to the read model; on failure, set the stream aside and return False."""
+        error = self._unrecorded.get(stream_id) or await self._try_stream(connection, stream_id, events)
+        if error is not None:
+            extra = {"projection": self._name, "stream_id": stream_id}
+            log.error("projection quarantined a stream", extra=extra, exc_info=error)
+            reason = f"{type(error).__name__}: {error}"[:REASON_LENGTH_MAX]
+            # PostgreSQL can store neither NUL characters nor lone surrogates.
+            reason = reason.replace("\0", "").encode(errors="replace").decode()
+            params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
+            await connection.execute(QUARANTINE_STREAM, {"name": self._name, **params})
+        return error is None
+
+    async def _try_stream(
+        self, connection: Connection, stream_id: str, events: Sequence[StoredEvent]
+    ) -> Exception | None:
+        """Apply one stream's events in a savepoint, and return the error if they have caused one."""
         try:
-            async with connection.savepoint():
-                await self._apply(connection, events)
+            with translate_errors(self._database.name):
+                async with connection.savepoint():
+                    await self._apply(connection, events)
+                    await connection.run(CHECK_CONSTRAINTS)
         except Exception as error:
             if not _is_poison_event_error(error):
                 raise
-            log.exception("projection quarantined a stream", extra={"projection": self._name, "stream_id": stream_id})
-            reason = f"{type(error).__name__}: {error}"[:REASON_LENGTH_MAX]
-            params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
-            await connection.execute(QUARANTINE_STREAM, {"name": self._name, **params})
-            return False
-        return True
+            if connection.is_closed:
+                self._unrecorded[stream_id] = error
+                raise
+            return error
+        return None
 
 
 def _is_poison_event_error(error: Exception) -> bool:
@@ -227,5 +245,5 @@ def _is_poison_event_error(error: Exception) -> bool:
     Database outages, lock timeouts and schema mismatches do not count.
     """
     if isinstance(error, DATABASE_ERRORS):
-        return sqlstate(error).startswith(BAD_DATA_SQLSTATES)
-    return not isinstance(error, UnavailableError | InDoubtError)
+        return not sqlstate(error).startswith(SCHEMA_SQLSTATES)
+    return isinstance(error, HandlerTimeoutError) or not isinstance(error, UnavailableError | InDoubtError)

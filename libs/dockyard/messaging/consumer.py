@@ -1,4 +1,4 @@
-"""The idempotent event consumer, which applies each batch of events in one database transaction.
+"""The idempotent event consumer, which applies each event, or each batch, in one database transaction.
 
 The consumer group's offsets (the inbox) are updated in the same transaction as the handler's changes. Each event
 therefore takes effect once, despite duplicate deliveries and concurrent replicas. Events are not acknowledged
@@ -69,10 +69,11 @@ class Consumer:
         apply: The handler. It runs inside the transaction that advances the offsets.
         clock: The clock for intervals and backoff.
         accepts: A filter. Events for which it returns False are skipped.
+        is_grouped: If true, the events of one read share a transaction. Otherwise each has its own.
         inbox_factory: Creates the group's inbox on a connection.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  (independent keyword-only options)
         self,
         database: Database,
         broker: BrokerSubscriber,
@@ -82,6 +83,7 @@ class Consumer:
         clock: Clock,
         *,
         accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
+        is_grouped: bool = True,
         inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
     ) -> None:
         group = topic.consumer_group(subscriber)
@@ -96,7 +98,8 @@ class Consumer:
         self._clock = clock
         self._accepts = accepts
         self._inbox_factory = inbox_factory
-        self.redelivery = RedeliveryWorker(database, group, self._run_handler, clock)
+        self.redelivery = RedeliveryWorker(database, group, self._run_handler, clock, is_grouped=is_grouped)
+        self._is_grouped = is_grouped
         # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
         self._read_offsets: dict[str, int] | None = None
         # The group's offsets when they were last loaded from the database.
@@ -139,9 +142,10 @@ class Consumer:
         deliveries = await self._read_verified(offsets, timeout_seconds)
         ready, gaps = split_at_gaps(offsets, deliveries)
         accepted = [delivery for delivery in ready if self._accepts(delivery)]
-        if accepted and not await self._process(accepted):
-            return len(ready)
-        self._stored_offsets |= {delivery.stream: delivery.number for delivery in accepted}
+        for batch in [accepted] if self._is_grouped and accepted else [[delivery] for delivery in accepted]:
+            if not await self._process(batch):
+                return len(ready)
+            self._stored_offsets |= {delivery.stream: delivery.number for delivery in batch}
         offsets |= {delivery.stream: delivery.number for delivery in ready}
         if gaps or self._clock.monotonic() >= self._next_commit_at:
             idle_streams = offsets.keys() - self._unverified - {delivery.stream for delivery in deliveries}
@@ -222,7 +226,9 @@ class Consumer:
             with translate_errors(self._database.name):
                 async with connection.savepoint():
                     return await self._apply_claimed(connection, deliveries)
-        except Exception as error:  # noqa: BLE001  (as in `_process`)
+        except Exception as error:
+            if connection.is_closed:
+                raise
             self._log_deferral(deliveries, error)
             await RetryQueue(connection, self._group).add(deliveries, _format_error(error))
             return self.redelivery.wake

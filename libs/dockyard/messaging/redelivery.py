@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.tracing import process_spans
@@ -50,14 +50,18 @@ class RetryState:
 class RedeliveryWorker:
     """A background worker that retries a consumer group's failed messages, in order per subject (ordering key).
 
-    Due messages are first retried as one batch. Many may need the same row, and if each waited for the lock separately
-    their requests could time out. If the batch fails, each message is retried alone with a short lock timeout.
+    If `is_grouped`, due messages are first retried as one batch. Many may need the same row, and if each waited for the
+    lock separately their requests could time out. Otherwise, or if the batch fails, each message is retried alone with
+    a short lock timeout.
 
-    Transient errors (`UnavailableError`, `InDoubtError`) are retried indefinitely. After `FAILURES_MAX` other errors
-    the message becomes a dead letter, which blocks later messages with the same subject.
+    Transient errors (`UnavailableError`, `InDoubtError`) are retried indefinitely. After `FAILURES_MAX` timeouts of the
+    handler or other errors, the message becomes a dead letter, which blocks later messages with the same subject.
     """
 
-    def __init__(self, database: Database, group: str, apply: MessageHandler, clock: Clock) -> None:
+    def __init__(
+        self, database: Database, group: str, apply: MessageHandler, clock: Clock, *, is_grouped: bool = True
+    ) -> None:
+        self._is_grouped = is_grouped
         self._database = database
         self._group = group
         self._apply = apply
@@ -92,7 +96,7 @@ class RedeliveryWorker:
             due = await RetryQueue(connection, self._group).find_due(not_due, BATCH_SIZE_MAX)
         lock_timeout_ms = LOCK_TIMEOUT_MS
         if len(due) > 1:
-            applied = await self._retry_batch(due)
+            applied = await self._retry_batch(due) if self._is_grouped else None
             if applied is not None:
                 return applied
             lock_timeout_ms = SHORT_LOCK_TIMEOUT_MS
@@ -124,6 +128,8 @@ class RedeliveryWorker:
             if await self._redeliver([row_id], lock_timeout_ms):
                 self._retries.pop(row_id, None)
                 return
+        except HandlerTimeoutError as error:
+            await self._record_failure(row_id, error)
         except (UnavailableError, InDoubtError) as error:
             extra = {"group": self._group, "message_id": row_id, "error": error.message}
             log.info("redelivery hit a transient error; the message will be retried", extra=extra)

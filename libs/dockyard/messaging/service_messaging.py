@@ -63,6 +63,7 @@ class ServiceMessaging:
                 dispatcher.apply,
                 context.clock,
                 accepts=dispatcher.accepts,
+                is_grouped=all(subscription.is_grouped() for subscription in subscriptions),
                 inbox_factory=context.safeguards.inbox,
             )
             context.add_task(consumer.run)

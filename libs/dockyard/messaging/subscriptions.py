@@ -3,11 +3,14 @@
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
+from dockyard.execution.signatures import check_handler, name_of
+from dockyard.execution.watchdog import HandlerCall, check_timeout, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redelivery import AfterCommit
 from dockyard.messaging.topics import Topic
@@ -32,7 +35,11 @@ SubscriptionHandler = Callable[[Sequence[ReceivedEvent]], Awaitable[None]]
 
 
 class Subscription:
-    """A handler for some of a topic's event types, with an optional filter."""
+    """A handler for some of a topic's event types, with an optional filter.
+
+    Attributes:
+        is_grouped: Returns whether several events may share a transaction. It is called at startup.
+    """
 
     def __init__(
         self,
@@ -40,7 +47,9 @@ class Subscription:
         event_types: Sequence[type],
         handler: SubscriptionHandler,
         when: Callable[[Any], bool] | None = None,
+        is_grouped: Callable[[], bool] = lambda: False,
     ) -> None:
+        self.is_grouped = is_grouped
         self.topic = topic
         self.event_types = tuple(event_types)
         self._codecs = {codec.name: codec for codec in map(topic.codec, event_types)}
@@ -72,20 +81,35 @@ class Subscription:
             await self._handler(batch)
 
 
-def call_per_event(handler: EventHandler) -> SubscriptionHandler:
+def call_per_event(handler: EventHandler, timeout_seconds: float | None) -> SubscriptionHandler:
     """Adapt a `Service.subscribe` handler, which runs once per event in that event's trace."""
+    check_handler(handler, "tx", "event")
+    check_timeout(timeout_seconds)
 
     async def handle(batch: Sequence[ReceivedEvent]) -> None:
         for received in batch:
             with use_context(restore_context(received.delivery.traceparent)):
-                await handler(received.tx, received.event)
+                call = HandlerCall(name_of(handler), partial(handler, received.tx, received.event), timeout_seconds)
+            await _run(received.tx.unit, call)
 
     return handle
 
 
-def call_per_batch(handler: BatchEventHandler) -> SubscriptionHandler:
+def call_per_batch(handler: BatchEventHandler, timeout_seconds: float | None) -> SubscriptionHandler:
     """Adapt a `Service.subscribe_batch` handler."""
-    return lambda batch: handler([(received.tx, received.event) for received in batch])
+    check_handler(handler, "batch")
+    check_timeout(timeout_seconds)
+
+    async def handle(batch: Sequence[ReceivedEvent]) -> None:
+        pairs = [(received.tx, received.event) for received in batch]
+        await _run(batch[0].tx.unit, HandlerCall(name_of(handler), partial(handler, pairs), timeout_seconds))
+
+    return handle
+
+
+async def _run(unit: UnitOfWork, call: HandlerCall[None]) -> None:
+    await run_handler(unit.context.settings, unit.connection, call)
+    await unit.connection.end_session()
 
 
 class EventDispatcher:
@@ -105,7 +129,7 @@ class EventDispatcher:
         for batch in split_by_key(deliveries):
             for subscription in self._subscriptions:
                 await subscription.handle(unit, batch)
-            await unit.flush()
+            await _run(unit, HandlerCall("the writes of a subscriber", unit.flush))
         return unit.notify_committed
 
 

@@ -30,18 +30,16 @@ The framework guarantees the following:
 - A handler that raises leaves no writes and no events.
 - When a hold or a prepared transaction times out, the service asks its coordinator for the outcome. It never decides
   alone. The coordinator must be among the service's peers.
-- Commands that arrive together share one database transaction (group commit). A command that fails, or that needs a row
-  which another transaction has locked, does not fail or stall the others.
+- Each call has its own task, context variables, session and transaction, and a timeout. A call that fails or hangs does
+  not fail the others.
 
-Group commit can run a handler again after rolling back its writes, so a handler must have no effect outside its
-transaction. Lock the rows that you change, as above, because other replicas run handlers too. For a hot action, load a
-batch's rows with one query (`ActionHandler.prefetch`), or handle the whole batch with set-based SQL
-(`Service.batch_action`). In two-phase commit each step has its own prepared transaction, so two steps of one
-transaction must not lock the same row.
+Calls run concurrently, here and on other replicas, so lock the rows that you change, as above. A handler must have no
+effect outside its transaction. For a hot row, see `group_commit` in `Service.action`. In two-phase commit each step has
+its own prepared transaction, so two steps of one transaction must not lock the same row.
 
 An action that must call an outside system is declared with `Service.external_action`. See `ExternalActionHandler`.
 
-`Service.command` gives the service's own endpoints the same idempotency and group commit, keyed by the client's
+`Service.command` gives the service's own endpoints the same guarantees, keyed by the client's
 `Idempotency-Key`. See `CommandHandler`.
 """
 

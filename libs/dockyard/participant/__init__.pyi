@@ -1,14 +1,9 @@
 from .action import Action as Action
 from .action_handler import ActionHandler as ActionHandler
 from .audit_trail import ActionLabels as ActionLabels
-from .batch_action import ActionBatch as ActionBatch
-from .batch_action import BatchActionHandler as BatchActionHandler
-from .batch_action import BatchItem as BatchItem
-from .command_handler import CommandHandler as CommandHandler
+from .commands import CallResult as CallResult
+from .commands import CommandHandler as CommandHandler
 from .external.action import ExternalActionHandler as ExternalActionHandler
 from .external.functions import ExternalCall as ExternalCall
 from .external.functions import ExternalFunction as ExternalFunction
 from .external.functions import ManualActionRequiredError as ManualActionRequiredError
-from .handler_calls import Prefetch as Prefetch
-from .idempotent_calls import CallResult as CallResult
-from .transactional_action import Phase as Phase

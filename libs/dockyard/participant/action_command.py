@@ -1,17 +1,23 @@
 """The command that performs, confirms or compensates an action."""
 
+from collections.abc import Awaitable, Callable
+from contextvars import Context as Variables
+from contextvars import copy_context
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 from opentelemetry.context import Context, get_current
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.execution.watchdog import HandlerCall
 from dockyard.participant.action import Action
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation, build_claim_request
 from dockyard.telemetry.tracing import current_traceparent, use_context
 from dockyard.transaction import Transaction
+
+R = TypeVar("R")
 
 
 @dataclass(slots=True, eq=False)
@@ -28,6 +34,7 @@ class ActionCommand:
         coordinator: The service to ask about an expired hold and before purging. If empty, neither happens.
         hold_timeout_ms: How long a hold lasts before the coordinator is asked. 0 selects the service's default.
         trace_context: The trace context in which the handler runs.
+        variables: The caller's context variables, of which the handler gets a copy.
         claim_request: The idempotency key and the hash of the request.
 
     Raises:
@@ -44,6 +51,7 @@ class ActionCommand:
     coordinator: str = ""
     hold_timeout_ms: int = 0
     trace_context: Context = field(default_factory=get_current, repr=False)
+    variables: Variables = field(default_factory=copy_context, repr=False)
     claim_request: BarrierClaimRequest = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -63,7 +71,13 @@ class ActionCommand:
         """The transaction id and the step, which an action shares with its confirm and its compensation."""
         return self.transaction_id, self.step
 
-    def transaction(self, unit: UnitOfWork) -> Transaction:
-        """Return the `Transaction` that the command's handler receives in a unit of work."""
-        with use_context(self.trace_context):
-            return Transaction(unit, self.transaction_id, self.step, self.mode, current_traceparent())
+    def build_call(
+        self, unit: UnitOfWork, name: str, run: Callable[[Transaction], Awaitable[R]], timeout_seconds: float | None
+    ) -> HandlerCall[R]:
+        """Return the call of the function `name` for this command. `run` receives the command's `Transaction`."""
+
+        async def run_in_trace() -> R:
+            with use_context(self.trace_context):
+                return await run(Transaction(unit, self.transaction_id, self.step, self.mode, current_traceparent()))
+
+        return HandlerCall(name, run_in_trace, timeout_seconds, self.variables)

@@ -1,48 +1,100 @@
-"""Actions that are implemented with one function per phase, as declared with `Service.action`."""
+"""Actions whose whole effect is in the service's database, as declared with `Service.action`."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from enum import StrEnum
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeGuard, TypeVar
+
+from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import InvalidRequestError, StartupError
+from dockyard.db.batch_sql import text_arrays
+from dockyard.errors import InDoubtError, InvalidRequestError, RejectedError, StartupError
+from dockyard.execution.executor import Executor, HandlerOptions
+from dockyard.execution.signatures import check_handler, name_of
 from dockyard.participant.action import Action
+from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.handler_calls import Prefetch, call_handlers, check_result
-from dockyard.participant.transactional_action import ActionWork, Phase, TransactionalAction
-from dockyard.telemetry.tracing import use_context
+from dockyard.participant.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
+from dockyard.participant.commands import PrefetchFunction
+from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
+from dockyard.participant.registered_action import RegisteredAction
+from dockyard.participant.results import (
+    NO_EFFECT,
+    NewCall,
+    Outcome,
+    StoredResult,
+    encode_result,
+    from_outcome,
+    known_result,
+    run_once,
+    to_result,
+)
+from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
-T = TypeVar("T")
 
 RequestHandler = Callable[[Transaction, RequestT], Awaitable[ResultT]]
 ResultHandler = Callable[[Transaction, ResultT], Awaitable[None]]
 
-REQUEST_PHASES = (Phase.ACT, Phase.TRY)
+SELECT_STEP_RESULTS = text(
+    """
+    SELECT transaction_id, step, operation, result
+      FROM barrier JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
+     WHERE result IS NOT NULL
+    """
+).bindparams(*text_arrays("transaction_ids", "steps"))
+
+
+class Phase(StrEnum):
+    """The parts of an action that a service implements.
+
+    Attributes:
+        ACT: Perform the action. Two-phase commit runs this in a prepared transaction.
+        TRY: Reserve what the action needs (TCC).
+        CONFIRM: Make a reservation final.
+        CANCEL: Release a reservation that was not confirmed.
+        COMPENSATE: Reverse an action that was performed or confirmed.
+    """
+
+    ACT = "act"
+    TRY = "try"
+    CONFIRM = "confirm"
+    CANCEL = "cancel"
+    COMPENSATE = "compensate"
+
+
 TCC_PHASES = (Phase.TRY, Phase.CONFIRM, Phase.CANCEL)
 
 
-class ActionHandler(TransactionalAction[RequestT, ResultT]):
+class ActionHandler(RegisteredAction[RequestT, ResultT]):
     """An action that was declared with `Service.action`. Its decorators add the compensation and the TCC phases.
 
     Each function takes effect at most once per transaction and step, whatever is retried, duplicated or reordered. If
     it raises, its writes are discarded. A `RejectedError` is final, and is repeated to every retry. Await the handler
     to run the action from the service's own API.
+
+    Attributes:
+        function: The decorated function, which a unit test can call.
     """
 
     def __init__(
         self,
         get_context: Callable[[], ServiceContext],
         action: Action[RequestT, ResultT],
-        handler: RequestHandler[RequestT, ResultT],
-        labels: ActionLabels | None = None,
+        function: RequestHandler[RequestT, ResultT],
+        labels: ActionLabels | None,
+        options: HandlerOptions,
     ) -> None:
-        super().__init__(get_context, action, labels)
-        self._handlers: dict[Phase, Callable[[Transaction, Any], Awaitable[Any]]] = {Phase.ACT: handler}
-        self._prefetch: Prefetch[Any] | None = None
+        super().__init__(get_context, action, labels, options)
+        check_handler(function, "tx", "request")
+        self.function = function
+        self._handlers: dict[Phase, Callable[[Transaction, Any], Awaitable[Any]]] = {Phase.ACT: function}
+        self._prefetch: PrefetchFunction[RequestT] | None = None
 
     def compensate(self, handler: ResultHandler[ResultT]) -> ResultHandler[ResultT]:
         """Declare the compensation, `async def handler(tx, result)`, which reverses the action or a confirmed hold.
@@ -50,6 +102,7 @@ class ActionHandler(TransactionalAction[RequestT, ResultT]):
         It receives the action's result, and is called only if the action took effect. Raise `RejectedError` if the
         action can no longer be reversed.
         """
+        check_handler(handler, "tx", "result")
         self._handlers[Phase.COMPENSATE] = handler
         return handler
 
@@ -59,6 +112,7 @@ class ActionHandler(TransactionalAction[RequestT, ResultT]):
         Exactly one of `confirm` and `cancel` follows. If the hold times out first, the service asks the coordinator
         which.
         """
+        check_handler(handler, "tx", "request")
         self._handlers[Phase.TRY] = handler
         return handler
 
@@ -67,23 +121,26 @@ class ActionHandler(TransactionalAction[RequestT, ResultT]):
 
         It must not reject. If it does, the hold stays, and the transaction is parked until an operator retries it.
         """
+        check_handler(handler, "tx", "result")
         self._handlers[Phase.CONFIRM] = handler
         return handler
 
     def cancel(self, handler: ResultHandler[ResultT]) -> ResultHandler[ResultT]:
         """Declare `async def handler(tx, result)`, which releases a hold. Like `confirm`, it must not reject."""
+        check_handler(handler, "tx", "result")
         self._handlers[Phase.CANCEL] = handler
         return handler
 
-    def prefetch(self, load: Callable[[Transaction, Sequence[RequestT]], Awaitable[T]]) -> Prefetch[T]:
-        """Declare a hook, `async def load(tx, requests)`, that loads the rows of a whole batch with one query.
+    def prefetch(self, load: PrefetchFunction[RequestT]) -> PrefetchFunction[RequestT]:
+        """Declare `async def load(tx, requests)`, which loads the rows of a whole group with one query.
 
-        The hook always runs before the action and `try_`, in the same database transaction, so it may take their row
-        locks. The rows that it returns stay in the session, where `session.get` finds them without a query. A handler
-        can also get the hook's return value by calling the hook with its own `tx`. In the hook, `tx.id` is empty.
+        It always runs before the action and `try_`, in the same database transaction, so it may take their row locks.
+        The rows that it returns stay in the session, where `session.get` finds them without a query. It must write
+        nothing, because it may run again between two calls. Its `tx.id` is empty.
         """
-        prefetch = self._prefetch = Prefetch(load)
-        return prefetch
+        check_handler(load, "tx", "requests")
+        self._prefetch = load
+        return load
 
     @property
     def missing_compensation(self) -> str | None:
@@ -97,37 +154,155 @@ class ActionHandler(TransactionalAction[RequestT, ResultT]):
             decorators = " and ".join(map(self._decorator_name, missing))
             raise StartupError(f"{self.action.name} has only some of the TCC handlers: add {decorators}")
         super().start(context)
+        context.get(self._create_executor)
+        context.get(self._create_prepares)
 
-    async def apply(
-        self, unit: UnitOfWork, work: Sequence[ActionWork[ResultT]], *, wait_for_locks: bool
-    ) -> list[ResultT | Exception | None]:
-        """Call the handlers. Cancels and compensations run first, so that new requests can use what they release."""
-        completions = [item for item in work if item.phase not in REQUEST_PHASES]
-        requests = [item for item in work if item.phase in REQUEST_PHASES]
-        call, load = partial(self._call, unit), partial(self._load, unit)
-        values = await call_handlers(unit, completions, call, wait_for_locks=wait_for_locks)
-        values += await call_handlers(unit, requests, call, load, wait_for_locks=wait_for_locks)
-        by_item = dict(zip(completions + requests, values, strict=True))
-        return [by_item[item] for item in work]
+    async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
+        """Execute a command, including its part in two-phase commit. The framework calls this."""
+        if command.mode is ExecutionMode.PREPARE:
+            prepares = context.get(self._create_prepares)
+            if command.operation is Operation.DO:
+                return to_result(await prepares.prepare(command, deadline_at), self.action.result_codec)
+            await prepares.finish(command)  # Its idempotency record is stored afterwards.
+        executor = context.get(self._create_executor)
+        outcome = await executor.submit(command, key=command.step_key, deadline_at=deadline_at)
+        return to_result(outcome, self.action.result_codec)
 
-    async def _load(self, unit: UnitOfWork, work: Sequence[ActionWork[ResultT]]) -> None:
-        if self._prefetch is not None:
-            await self._prefetch.load(unit, [item.command.request for item in work])
+    async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Any]:
+        """Execute commands in the caller's unit of work. The framework calls this."""
+        return [from_outcome(outcome, self.action.result_codec) for outcome in await self._run(unit, commands)]
 
-    async def _call(self, unit: UnitOfWork, item: ActionWork[ResultT]) -> ResultT | None:
-        handler, command = self._handlers.get(item.phase), item.command
-        if handler is None:
+    def _create_executor(self, context: ServiceContext) -> Executor[ActionCommand, Outcome]:
+        return Executor(context, self.action.name, self._run, group_commit=self.options.group_commit)
+
+    def _create_prepares(self, context: ServiceContext) -> TwoPhaseResource:
+        return TwoPhaseResource(context, self.action.name, self._vote)
+
+    async def _run(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Outcome]:
+        outcomes, _ = await self._apply(unit, commands)
+        return list(outcomes.values())
+
+    async def _vote(self, unit: UnitOfWork, command: ActionCommand) -> tuple[Outcome, bool]:
+        outcomes, applied = await self._apply(unit, [command])
+        return outcomes[command], command in applied
+
+    async def _apply(
+        self, unit: UnitOfWork, commands: Sequence[ActionCommand]
+    ) -> tuple[dict[ActionCommand, Outcome], dict[ActionCommand, Phase]]:
+        """Run commands at most once. Return their outcomes, and the phases of those that have taken effect now."""
+        phases: dict[ActionCommand, Phase] = {}
+        load = self._prefetch and partial(self._load, unit)
+        outcomes = await run_once(unit, commands, partial(self._plan, unit, phases), load)
+        succeeded = {command: outcome for command, outcome in outcomes.items() if _is_success(outcome)}
+        applied = {command: phase for command, phase in phases.items() if command in succeeded}
+        await _update_holds(unit, succeeded, applied)
+        return outcomes, applied
+
+    async def _plan(
+        self, unit: UnitOfWork, phases: dict[ActionCommand, Phase], verdicts: Mapping[ActionCommand, BarrierVerdict]
+    ) -> dict[ActionCommand, NewCall | Outcome]:
+        """Decide for each command which handler to call, which is noted in `phases`, or what to respond."""
+        known = {command: known_result(verdict) for command, verdict in verdicts.items()}
+        completions = [
+            command for command in verdicts if known[command] is None and command.operation is not Operation.DO
+        ]
+        holds = await lock_holds(unit.connection, completions)
+        unheld_confirms = [
+            command
+            for command in completions
+            if command.operation is Operation.CONFIRM and command.step_key not in holds
+        ]
+        confirm_outcomes = await _confirm_without_hold(unit, unheld_confirms)
+        plans: dict[ActionCommand, NewCall | Outcome] = {}
+        for command, verdict in verdicts.items():
+            if (outcome := known[command] or confirm_outcomes.get(command)) is not None:
+                plans[command] = outcome
+                continue
+            phase, result = _choose_phase(command, verdict, holds.get(command.step_key))
+            phases[command] = phase
+            is_request = command.operation is Operation.DO
+            run = partial(self._perform, phase, command.request) if is_request else partial(self._end, phase, result)
+            name = name_of(self._handlers.get(phase, self.function))
+            plans[command] = NewCall(command.build_call(unit, name, run, self.options.timeout_seconds))
+        return plans
+
+    async def _load(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> object:
+        requests = [command.request for command in commands if command.operation is Operation.DO]
+        return await self._prefetch(Transaction(unit), requests) if self._prefetch and requests else None
+
+    async def _perform(self, phase: Phase, request: RequestT, tx: Transaction) -> StoredResult:
+        handler = self._get_handler(phase)
+        return encode_result(name_of(handler), await handler(tx, request), self.action.result_codec)
+
+    async def _end(self, phase: Phase, result: StoredResult | None, tx: Transaction) -> StoredResult:
+        """Confirm, cancel or compensate the action, and repeat its result. That is None if it may have been purged."""
+        result = result or await self.find_purged_result(tx)
+        if result.payload is None:
+            return NO_EFFECT
+        try:
+            await self._get_handler(phase)(tx, self.action.result_codec.decode(result.payload))
+        except RejectedError as error:
+            if phase is Phase.COMPENSATE:
+                raise
+            # A stored rejection would be replayed to every retry, so the hold could never end.
+            raise InDoubtError(f"the {phase} handler must not reject: {error.message}", code="internal") from error
+        return result
+
+    def _get_handler(self, phase: Phase) -> Callable[[Transaction, Any], Awaitable[Any]]:
+        if phase not in self._handlers:
             # Not a stored rejection, so that the command succeeds when it is retried after the handler was added.
             raise InvalidRequestError(
-                f"{self.action.name} has no {item.phase} handler: declare it with {self._decorator_name(item.phase)}"
+                f"{self.action.name} has no {phase} handler: declare it with {self._decorator_name(phase)}"
             )
-        with use_context(command.trace_context):
-            tx = Transaction(unit, command.transaction_id, command.step, command.mode)
-            if item.phase in REQUEST_PHASES:
-                result: ResultT = await handler(tx, command.request)
-                return check_result(handler, result, self.action.result_codec)
-            await handler(tx, item.result)
-        return None
+        return self._handlers[phase]
 
     def _decorator_name(self, phase: Phase) -> str:
-        return f"@{self._handlers[Phase.ACT].__name__}.{'try_' if phase is Phase.TRY else phase}"
+        return f"@{name_of(self.function)}.{'try_' if phase is Phase.TRY else phase}"
+
+
+def _choose_phase(
+    command: ActionCommand, verdict: BarrierVerdict, held_result: bytes | None
+) -> tuple[Phase, StoredResult | None]:
+    """Return the phase that a new command needs, and the action's result if a record has it."""
+    if command.operation is Operation.DO:
+        return Phase.TRY if command.mode is ExecutionMode.RESERVE else Phase.ACT, None
+    if held_result is not None:
+        return Phase.CONFIRM if command.operation is Operation.CONFIRM else Phase.CANCEL, StoredResult(held_result)
+    assert isinstance(verdict, FirstAttemptVerdict | InProgressVerdict), "other verdicts have a known result"
+    return Phase.COMPENSATE, None if verdict.do_result is None else StoredResult.decode(verdict.do_result)
+
+
+async def _confirm_without_hold(unit: UnitOfWork, commands: Sequence[ActionCommand]) -> dict[ActionCommand, Outcome]:
+    """Return the outcomes of confirms that find no reservation, as after the commit of a prepared transaction."""
+    if not commands:
+        return {}
+    rows = await unit.connection.execute(SELECT_STEP_RESULTS, step_columns(commands))
+    results = {(*step_key, operation): StoredResult.decode(result) for *step_key, operation, result in rows}
+    successes = {key: result for key, result in results.items() if not result.code}
+
+    def decide(command: ActionCommand) -> Outcome:
+        performed = successes.get((*command.step_key, Operation.DO))
+        if performed is None:
+            return HOLD_NOT_FOUND
+        return NO_EFFECT if (*command.step_key, Operation.UNDO) in successes else performed
+
+    return {command: decide(command) for command in commands}
+
+
+async def _update_holds(
+    unit: UnitOfWork, succeeded: Mapping[ActionCommand, StoredResult], applied: Mapping[ActionCommand, Phase]
+) -> None:
+    """Add the holds of new reservations, and delete those of ended reservations and prepared transactions."""
+    new = [(command, succeeded[command].payload or b"") for command, phase in applied.items() if phase is Phase.TRY]
+    await add_holds(unit.context, unit.connection, new)
+    ended = [
+        command
+        for command in succeeded
+        if applied.get(command) in (Phase.CONFIRM, Phase.CANCEL)
+        or (command.mode is ExecutionMode.PREPARE and command.operation is not Operation.DO)
+    ]
+    await delete_holds(unit.connection, ended)
+
+
+def _is_success(outcome: Outcome) -> TypeGuard[StoredResult]:
+    return isinstance(outcome, StoredResult) and not outcome.code

@@ -14,6 +14,11 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.results import StoredResult
+
+HOLD_NOT_FOUND = StoredResult(
+    code="hold-not-found", message="the transaction has no held or prepared action to confirm"
+)
 
 # Only a prepare can find a row: that of an earlier attempt whose transaction was then not prepared.
 UPSERT_HOLDS = text(

@@ -1,5 +1,6 @@
 """The base class of a service's implementations of actions."""
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, TypeVar, cast
@@ -9,17 +10,17 @@ from sqlalchemy import text
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import PermissionDeniedError, TransactionExpiredError
+from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.signatures import check_handler, name_of
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.barrier import LOCAL_STEP_PREFIX, Operation
-from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from dockyard.participant.handler_calls import check_result
-from dockyard.participant.idempotent_calls import bind_key, key_transaction_id
+from dockyard.participant.commands import bind_key, key_transaction_id
+from dockyard.participant.results import NO_EFFECT, StoredResult, encode_result
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.runtime.ids import is_sortable_id
 from dockyard.runtime.request_context import callers_key
-from dockyard.telemetry.tracing import use_context
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
@@ -36,17 +37,17 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
     Attributes:
         action: The contract.
         labels: The descriptions in audit trails and timelines. If None, they are built from the step's name.
+        options: The handlers' timeout, and whether they use group commit.
     """
-
-    # True if a command can wait for an external system, so that its result must not delay those of other commands.
-    is_slow = False
 
     def __init__(
         self,
         get_context: Callable[[], ServiceContext],
         action: Action[RequestT, ResultT],
-        labels: ActionLabels | None = None,
+        labels: ActionLabels | None,
+        options: HandlerOptions,
     ) -> None:
+        self.options = options
         self.action = action
         self.labels = labels
         self._get_context = get_context
@@ -105,6 +106,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         `TRANSACTION_HISTORY_RETENTION_DAYS` after the transaction ended. Without it such a compensation is rejected.
         It must return None if the action never took effect or has been compensated.
         """
+        check_handler(finder, "tx")
         self._finder = finder
         return finder
 
@@ -118,31 +120,26 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         context.get(ParticipantRuntime).add_action(self)
 
     @abstractmethod
-    async def execute(
-        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
-    ) -> ResultT | None:
+    async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command in database transactions of its own. See `ParticipantRuntime.execute`."""
 
     @abstractmethod
-    async def execute_in_unit(
-        self, runtime: ParticipantRuntime, unit: UnitOfWork, commands: Sequence[ActionCommand]
-    ) -> Sequence[Any]:
+    async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> Sequence[Any]:
         """Execute commands in the caller's unit of work. See `ParticipantRuntime.execute_in_unit`."""
 
-    async def find_purged_result(self, unit: UnitOfWork, command: ActionCommand) -> ResultT | None:
-        """Rebuild the result of an action whose idempotency record may have been purged.
+    async def find_purged_result(self, tx: Transaction) -> StoredResult:
+        """Rebuild the result of an action whose record may have been purged, or return `NO_EFFECT`.
 
         Raises:
             TransactionExpiredError: If the action has no `find` hook.
         """
         if self._finder is None:
             raise TransactionExpiredError(
-                f"the record of {self.action.name} in transaction {command.transaction_id} may have been purged,"
+                f"the record of {self.action.name} in transaction {tx.id} may have been purged,"
                 " and the action has no `find` hook to rebuild it"
             )
-        with use_context(command.trace_context):
-            result = await self._finder(command.transaction(unit))
-        return None if result is None else check_result(self._finder, result, self.action.result_codec)
+        result = await self._finder(tx)
+        return NO_EFFECT if result is None else encode_result(name_of(self._finder), result, self.action.result_codec)
 
     async def _execute_local(self, command: ActionCommand, key: str | None) -> ResultT | None:
         context = self._get_context()
@@ -151,7 +148,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             operation = self.action.name if command.operation is Operation.DO else f"undo-{self.action.name}"
             payload = command.transaction_id.encode() + command.claim_request.fingerprint
             await bind_key(context, callers_key(key), operation, payload)
-        return await self.execute(context.get(ParticipantRuntime), command, DEFAULT_OPTIONS)
+        return await self.execute(context, command, math.inf)
 
 
 async def _refuse_coordinated(context: ServiceContext, transaction_id: str) -> None:

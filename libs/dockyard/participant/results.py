@@ -1,10 +1,12 @@
-"""The results that are stored in idempotency records, and the rules for storing and replaying them."""
+"""Running a handler at most once per key: claim the key, call the handler, and store or replay its result."""
 
-from collections.abc import Sequence
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 
+from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import (
     DockyardError,
     IdempotencyKeyReusedError,
@@ -13,8 +15,11 @@ from dockyard.errors import (
     RejectedError,
     TransactionExpiredError,
 )
+from dockyard.execution.calls import call_handlers
+from dockyard.execution.watchdog import HandlerCall
 from dockyard.participant.barrier import (
     AlreadyCompensatedVerdict,
+    BarrierClaimRequest,
     BarrierKey,
     BarrierVerdict,
     DuplicateVerdict,
@@ -38,12 +43,14 @@ class StoredResult(msgspec.Struct, frozen=True, omit_defaults=True):
         code: The error code of a rejection, or empty for a success.
         message: The message of a rejection.
         details: The details of a rejection.
+        result: Instead of `payload`, the result of a saga's local step, as built-in types.
     """
 
     payload: bytes | None = None
     code: str = ""
     message: str = ""
     details: dict[str, str] = {}
+    result: Any = None
 
     @classmethod
     def decode(cls, data: bytes) -> "StoredResult":
@@ -61,11 +68,79 @@ Outcome = StoredResult | Exception
 NO_EFFECT = StoredResult()
 
 
-def to_outcome(value: T | Exception, codec: Codec[T]) -> Outcome:
-    """Convert a handler's return value or exception. Of the exceptions, only a `RejectedError` is stored."""
-    if isinstance(value, RejectedError):
-        return StoredResult(None, value.code, value.message, dict(value.details))
-    return value if isinstance(value, Exception) else StoredResult(codec.encode(value))
+class Keyed(Protocol):
+    """A request that may have an idempotency key."""
+
+    @property
+    def claim_request(self) -> BarrierClaimRequest | None:
+        """The key and the hash of the request. Without it, the handler always runs."""
+
+
+KeyedT = TypeVar("KeyedT", bound=Keyed)
+
+
+@dataclass(frozen=True, slots=True)
+class NewCall:
+    """The decision to call a request's handler. Unless `is_rejection_final`, a retry may follow a rejection."""
+
+    call: HandlerCall[StoredResult]
+    is_rejection_final: bool = True
+
+
+# Decides from the barrier's verdicts what each request needs: a call, or only a response.
+Planner = Callable[[Mapping[KeyedT, BarrierVerdict]], Awaitable[Mapping[KeyedT, NewCall | Outcome]]]
+
+
+async def run_once(
+    unit: UnitOfWork,
+    requests: Sequence[KeyedT],
+    plan: Planner[KeyedT],
+    prefetch: Callable[[Sequence[KeyedT]], Awaitable[object]] | None = None,
+) -> dict[KeyedT, Outcome]:
+    """Claim the requests' keys, call the handlers that `plan` selects, and store their results and rejections.
+
+    Returns:
+        Each request's outcome, in order. If that is an exception, the request has had no effect and its key is free.
+
+    Raises:
+        Exception: If a handler fails. See `call_handlers`.
+    """
+    barrier = unit.context.safeguards.barrier(unit.connection)
+    claims = {request: request.claim_request for request in requests if request.claim_request is not None}
+    verdicts = dict(zip(claims, await barrier.claim(list(claims.values())), strict=True))
+    plans = await plan({request: verdicts.get(request, FirstAttemptVerdict()) for request in requests})
+    outcomes = {request: item for request, item in plans.items() if not isinstance(item, NewCall)}
+    new = {request: item for request, item in plans.items() if isinstance(item, NewCall)}
+    load = prefetch and (lambda part: prefetch(list(new)[part]))
+    values = await call_handlers(unit, [item.call for item in new.values()], load)
+    for (request, item), value in zip(new.items(), values, strict=True):
+        outcomes[request] = to_stored(value) if isinstance(value, RejectedError) and item.is_rejection_final else value
+    await record_outcomes(
+        barrier, [(claim.key, verdicts[request], outcomes[request]) for request, claim in claims.items()]
+    )
+    return {request: outcomes[request] for request in requests}
+
+
+def encode_result(name: str, result: T, codec: Codec[T]) -> StoredResult:
+    """Encode what the handler `name` has returned. Raises `TypeError` if a retry could not be given that result."""
+    if not isinstance(result, codec.type):
+        raise TypeError(f"{name} must return {codec.name}, but returned {type(result).__name__}")
+    payload = codec.encode(result)
+    try:
+        codec.decode(payload)
+    except InvalidRequestError as error:
+        raise TypeError(f"{name} returned an {error.message}") from None
+    return StoredResult(payload)
+
+
+def to_stored(rejection: DockyardError) -> StoredResult:
+    """Convert a rejection to its stored form."""
+    return StoredResult(None, rejection.code, rejection.message, dict(rejection.details))
+
+
+def to_rejection(stored: StoredResult) -> RejectedError:
+    """Convert a stored rejection to the error that the caller gets."""
+    return RejectedError(stored.message, code=stored.code, details=stored.details, is_stored=True)
 
 
 def from_outcome(outcome: Outcome, codec: Codec[Any]) -> Any:
@@ -73,7 +148,7 @@ def from_outcome(outcome: Outcome, codec: Codec[Any]) -> Any:
     if isinstance(outcome, Exception):
         return outcome
     if outcome.code:
-        return RejectedError(outcome.message, code=outcome.code, details=outcome.details, is_stored=True)
+        return to_rejection(outcome)
     return None if outcome.payload is None else codec.decode(outcome.payload)
 
 

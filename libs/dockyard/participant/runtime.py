@@ -13,8 +13,8 @@ from dockyard.participant.audit_trail import AuditTrail, read_trail
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.hold_resolution import HoldResolution
 from dockyard.participant.holds import HOLDS_BACKLOG
-from dockyard.participant.prepared_transactions import gid_prefix
 from dockyard.participant.retention import start_key_purge, start_transaction_purge
+from dockyard.participant.two_phase import gid_prefix
 
 if TYPE_CHECKING:
     from dockyard.participant.registered_action import RegisteredAction
@@ -43,7 +43,7 @@ class ParticipantRuntime:
     @property
     def has_slow_actions(self) -> bool:
         """Whether a command can wait for an external system."""
-        return any(registered.is_slow for registered in self._actions.values())
+        return True
 
     def add_action(self, registered: "RegisteredAction[Any, Any]") -> None:
         """Make an action available under its name."""
@@ -71,7 +71,7 @@ class ParticipantRuntime:
             UnavailableError: If the command had no effect and can be retried.
             InDoubtError: If the command may have taken effect. It is safe to retry.
         """
-        return await self._get(command.action.name).execute(self, command, options)
+        return await self._get(command.action.name).execute(self.context, command, options.deadline_at)
 
     async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Any]:
         """Execute commands at most once in the caller's unit of work, and return each result or exception, in order.
@@ -80,7 +80,7 @@ class ParticipantRuntime:
         """
         outcomes: dict[ActionCommand, Any] = {}
         for name, group in group_by_action(commands):
-            outcomes.update(zip(group, await self._get(name).execute_in_unit(self, unit, group), strict=True))
+            outcomes.update(zip(group, await self._get(name).execute_in_unit(unit, group), strict=True))
         return [outcomes[command] for command in commands]
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:

@@ -1,108 +1,172 @@
-"""A participant's side of two-phase commit: actions in prepared transactions, whose results can be replayed."""
+"""The participant's side of two-phase commit (2PC), built on PostgreSQL's PREPARE TRANSACTION.
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+A prepared transaction is a vote to commit. It survives disconnects and server crashes, and holds its locks until COMMIT
+PREPARED or ROLLBACK PREPARED (Gray, "Notes on Data Base Operating Systems", 1978). The protocol uses presumed abort: a
+transaction without a recorded commit decision is rolled back (Mohan, Lindsay and Obermarck, "Transaction Management in
+the R* Distributed Database Management System", 1986). See docs/coordination.md and ADR 10.
+"""
 
+from collections.abc import Awaitable, Callable, Sequence
+
+from asyncpg import ObjectNotInPrerequisiteStateError, PostgresError
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.db.connection import Connection
-from dockyard.errors import InvalidRequestError, UnavailableError
+from dockyard.db.errors import sqlstate
+from dockyard.errors import InvalidRequestError, OverloadedError, RejectedError, UnavailableError
+from dockyard.execution.executor import Executor, KeyedLocks
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
 from dockyard.participant.holds import add_holds
-from dockyard.participant.prepare_manager import TwoPhasePrepareManager
-from dockyard.participant.prepared_transactions import GID_BYTES_MAX, PreparedTransactionStore
 from dockyard.participant.results import Outcome, StoredResult, key_reused_error
+from dockyard.runtime.batching import MONOTONIC
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 
-# Applies a command in a unit of work, and returns its outcome and whether to prepare the transaction. The second
-# argument is `wait_for_locks`.
-Vote = Callable[[UnitOfWork, bool], Awaitable[tuple[Outcome, bool]]]
+# Applies a command in a unit of work, and returns its outcome and whether to prepare the transaction.
+Vote = Callable[[UnitOfWork, ActionCommand], Awaitable[tuple[Outcome, bool]]]
 
+# PostgreSQL's limit for the name of a prepared transaction.
+GID_BYTES_MAX = 199
+
+UNDEFINED_OBJECT = "42704"
+TOO_MANY_PREPARED = "53200"
+PREPARED_TRANSACTION_BUSY = "55000"  # Another session is committing or rolling back the transaction.
+
+BEFORE_PREPARE, AFTER_PREPARE = "twophase.before-prepare", "twophase.after-prepare"
+BEFORE_COMMIT, AFTER_COMMIT = "twophase.before-commit", "twophase.after-commit"
+declare_failpoints(BEFORE_PREPARE, AFTER_PREPARE, BEFORE_COMMIT, AFTER_COMMIT)
+
+SELECT_MAX_PREPARED = text("SELECT current_setting('max_prepared_transactions')::int")
+IS_PREPARED = text("SELECT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database())")
 SELECT_PREPARED_RESULT = text(
     "SELECT fingerprint, result FROM holds WHERE transaction_id = :transaction_id AND step = :step"
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Prepare:
-    command: ActionCommand
-    vote: Vote
+def gid_prefix(service: str) -> str:
+    """Return the start of the names of a service's prepared transactions, so that services can share a server."""
+    return f"dockyard/{service}/"
 
 
 class TwoPhaseResource:
-    """The prepared transactions of a service's actions. Each step of a distributed transaction has its own.
+    """The prepared transactions of one action. Each step of a distributed transaction has its own.
 
-    Attributes:
-        store: The prepared transactions in PostgreSQL.
+    Of the prepares that wait for a row, the oldest transaction goes first (ids sort by time), so a retried prepare does
+    not wait behind newer ones. Commits and rollbacks use the reserved pool, so those waiters cannot delay them.
     """
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: ServiceContext, name: str, vote: Vote) -> None:
         self._context = context
-        self.store = PreparedTransactionStore(context.database, context.name, context.short_lock_database)
-        self._manager: TwoPhasePrepareManager[_Prepare, Outcome] = TwoPhasePrepareManager(
-            self.store,
-            context.name,
-            self._vote,
-            lambda prepare: _prepared_name(prepare.command),
-            in_flight_max=max(1, context.settings.database_pool_size // 2),
+        self._vote = vote
+        self._steps = KeyedLocks()
+        self._executor: Executor[tuple[ActionCommand, float], Outcome | None] = Executor(
+            context, f"prepare {name}", self._run, rank=lambda prepare: prepare[0].transaction_id
         )
-        context.on_drain(self._manager.drain)
 
-    async def prepare(self, command: ActionCommand, vote: Vote, deadline_at: float) -> Outcome:
-        """Run `vote` in a database transaction, prepare it if the vote is yes, and return the command's outcome.
+    async def prepare(self, command: ActionCommand, deadline_at: float) -> Outcome:
+        """Run the vote in a database transaction, prepare it if the vote is yes, and return the command's outcome.
 
-        `after_commit` callbacks are dropped, because any replica may commit the transaction.
+        After a no vote the transaction commits at once, which stores the rejection.
 
         Raises:
             InvalidRequestError: If the transaction id is too long for the name of a prepared transaction.
+            RejectedError: If the server does not allow prepared transactions.
             UnavailableError: If this attempt prepared nothing, for example because `deadline_at` has passed.
             InDoubtError: If the transaction may have been prepared. It is safe to retry.
         """
         self.check_name(command)
-        outcome = await self._manager.prepare(_Prepare(command, vote), deadline_at)
-        return await self._replay(command) if outcome is None else outcome
+        try:
+            async with self._steps.hold(command.step_key):
+                outcome = await self._executor.submit((command, deadline_at), deadline_at=deadline_at)
+        except ObjectNotInPrerequisiteStateError as error:
+            await self.require_support()
+            raise UnavailableError(f"the transaction could not be prepared: {error}") from error
+        except UnavailableError as error:
+            if sqlstate(error.__cause__) == TOO_MANY_PREPARED:
+                message = f"database {self._context.database.name} has reached max_prepared_transactions"
+                raise OverloadedError(message, code="too-many-prepared", retry_after_seconds=0.1) from error
+            raise
+        if outcome is None:
+            return await self._replay(command)
+        failpoint(AFTER_PREPARE)
+        return outcome
+
+    async def finish(self, command: ActionCommand) -> None:
+        """Commit or roll back the prepared transaction of a confirm or a compensation, if there is one.
+
+        A rollback first waits for this process's prepare of the step. After any error it is safe to retry.
+        """
+        if command.operation is Operation.CONFIRM:
+            failpoint(BEFORE_COMMIT)
+            await self._finish("COMMIT PREPARED", command)
+            failpoint(AFTER_COMMIT)
+            self._context.get(Publisher).wake_relay()
+        else:
+            async with self._steps.hold(command.step_key):
+                await self._finish("ROLLBACK PREPARED", command)
 
     def check_name(self, command: ActionCommand) -> None:
         """Raise `InvalidRequestError` if the transaction id is too long for the name of a prepared transaction."""
-        excess = len(self.store.gid(_prepared_name(command))) - GID_BYTES_MAX
+        excess = len(self._gid(command)) - GID_BYTES_MAX
         if excess > 0:
             raise InvalidRequestError(
                 f"the transaction_id of a prepare may have at most {len(command.transaction_id) - excess} characters"
             )
 
-    async def finish(self, command: ActionCommand, *, wait_for_locks: bool) -> None:
-        """Commit or roll back the prepared transaction of a confirm or a compensation, if there is one."""
-        if command.operation is Operation.CONFIRM:
-            if await self._manager.commit(_prepared_name(command)):
-                self._context.get(Publisher).wake_relay()
-        else:
-            await self._manager.roll_back(_prepared_name(command), wait_for_locks=wait_for_locks)
+    async def require_support(self) -> None:
+        """Raise `RejectedError` if the server does not allow prepared transactions, as is PostgreSQL's default."""
+        async with self._context.database.read() as connection:
+            if not await connection.scalar(SELECT_MAX_PREPARED):
+                raise RejectedError(
+                    f"the server of database {self._context.database.name} has max_prepared_transactions = 0;"
+                    " raise it, or use another coordination mode",
+                    code="two-phase-not-supported",
+                )
 
-    async def _vote(self, connection: Connection, prepare: _Prepare, wait_for_locks: bool) -> tuple[Outcome, bool]:
-        unit = UnitOfWork(self._context, connection)
-        outcome, votes_yes = await prepare.vote(unit, wait_for_locks)
+    async def _run(self, unit: UnitOfWork, prepares: Sequence[tuple[ActionCommand, float]]) -> list[Outcome | None]:
+        """Vote on one command. The outcome is None if an earlier attempt has prepared its transaction."""
+        ((command, deadline_at),) = prepares
+        if await unit.connection.scalar(IS_PREPARED, {"gid": self._gid(command)}):
+            return [None]
+        failpoint(BEFORE_PREPARE)
+        outcome, votes_yes = await self._vote(unit, command)
         await unit.flush()
+        # A yes vote that the coordinator never receives would keep its rows locked. After PREPARE TRANSACTION it is too
+        # late to check: another replica may already have answered a retry with yes.
+        if MONOTONIC() >= deadline_at:
+            raise UnavailableError("the deadline passed before the transaction was prepared", code="deadline-exceeded")
         if votes_yes:
             assert isinstance(outcome, StoredResult), "only a success is prepared"
             # This transaction has claimed the command's key, so no other attempt can overwrite the hold.
-            async with self._context.short_lock_database.transaction() as side_connection:
-                await add_holds(self._context, side_connection, [(prepare.command, outcome.payload or b"")])
-        return outcome, votes_yes
+            async with self._context.reserved_database.transaction() as side_connection:
+                await add_holds(self._context, side_connection, [(command, outcome.payload or b"")])
+            unit.connection.prepare_as(self._gid(command))
+        return [outcome]
 
     async def _replay(self, command: ActionCommand) -> Outcome:
         """Return the result of a command that an earlier attempt has prepared."""
         values = {"transaction_id": command.transaction_id, "step": command.step}
-        async with self._context.short_lock_database.read() as connection:
+        async with self._context.reserved_database.read() as connection:
             hold = (await connection.execute(SELECT_PREPARED_RESULT, values)).one_or_none()
         if hold is None:
             return UnavailableError("the prepared transaction has just ended; retry", code="database-busy")
         fingerprint, result = hold
         return StoredResult(result) if fingerprint == command.claim_request.fingerprint else key_reused_error()
 
+    async def _finish(self, statement: str, command: ActionCommand) -> None:
+        try:
+            async with self._context.reserved_database.read() as connection:
+                await connection.finish_prepared(statement, self._gid(command))
+        except PostgresError as error:
+            if sqlstate(error) == PREPARED_TRANSACTION_BUSY:
+                raise UnavailableError(
+                    "another session is finishing this prepared transaction; retry", code="database-busy"
+                ) from error
+            if sqlstate(error) != UNDEFINED_OBJECT:
+                raise
 
-def _prepared_name(command: ActionCommand) -> str:
-    """Return the name of a step's prepared transaction. A transaction id contains no space."""
-    return f"{command.transaction_id} {command.step}"
+    def _gid(self, command: ActionCommand) -> str:
+        """Return the name of a step's prepared transaction. A transaction id contains no space."""
+        return f"{gid_prefix(self._context.name)}{command.transaction_id} {command.step}"

@@ -2,7 +2,6 @@ from .batching import Batcher as Batcher
 from .clock import Clock as Clock
 from .clock import IdGenerator as IdGenerator
 from .clock import SystemClock as SystemClock
-from .cohort_scheduler import CohortScheduler as CohortScheduler
 from .envelope_encryption import KEY_PATTERN as KEY_PATTERN
 from .envelope_encryption import DecryptionError as DecryptionError
 from .envelope_encryption import EnvelopeDecryptor as EnvelopeDecryptor

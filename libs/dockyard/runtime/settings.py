@@ -240,6 +240,30 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
     )
     database_pool_size: int = Field(default=8, ge=1, le=100, description="Size of the database connection pool.")
+    handler_timeout_seconds: float = Field(
+        default=4.5,
+        gt=0,
+        le=3600,
+        description="How long a handler without its own `timeout_seconds` may run. The default is below a saga step's"
+        " timeout, so that the coordinator learns of the failure.",
+    )
+    database_lock_timeout_seconds: float = Field(
+        default=4,
+        gt=0,
+        le=3600,
+        description="How long a statement waits for a lock. Keep it below `HANDLER_TIMEOUT_SECONDS`, so that a locked"
+        " row does not count as the handler's failure.",
+    )
+    database_statement_timeout_seconds: float = Field(
+        default=10, gt=0, le=3600, description="How long one SQL statement may run."
+    )
+    database_idle_transaction_timeout_seconds: float = Field(
+        default=3,
+        ge=0.1,
+        le=3600,
+        description="How long a frozen replica keeps its locks. It does not limit a handler, whose transaction is kept"
+        " alive.",
+    )
     shutdown_delay_seconds: float = Field(
         default=0,
         ge=0,

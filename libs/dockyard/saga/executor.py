@@ -6,8 +6,8 @@ the I/O. Orchestrated sagas, TCC and two-phase commit all run on it.
 A saga waits for a durable log write at four points: its start (in the caller's transaction), the decision to run the
 pivot, the decision to compensate or to park, and its end. Step results are written lazily, because a participant
 returns its stored result when a command is repeated. A pivot or last compensation whose effect is in the log's own
-database commits together with its log entries (`dockyard.saga.local_step_commit`). The writes of many sagas share one
-transaction (group commit).
+database commits together with its log entries, in its own transaction (`LocalStepCommitter`). The other writes of many
+sagas share one transaction, in which no application code runs.
 
 Each saga has a single writer. The process that starts a saga runs it under its lease, and the log checks the lease's
 fencing token on every write. When the process stops or its lease expires, the remaining replicas take over its sagas.
@@ -17,22 +17,38 @@ See docs/coordination.md and docs/replicas.md.
 import asyncio
 import zlib
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import reduce
+from typing import Protocol
 
 from msgspec.structs import replace
 
 from dockyard.cluster.membership import ClusterMembership
-from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, UnavailableError
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    InDoubtError,
+    LockTimeoutError,
+    OverloadedError,
+    UnavailableError,
+)
 from dockyard.participant.barrier import Operation
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
 from dockyard.saga.definition import SagaCommand, SagaPlan, Step
-from dockyard.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
-from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog, StoredSaga
+from dockyard.saga.log import (
+    ENDED,
+    PARKED,
+    LogAppendRequest,
+    LogBusyError,
+    LogRecord,
+    SagaInstance,
+    SagaLog,
+    StoredSaga,
+)
 from dockyard.saga.log_entries import (
     CANCEL_REQUESTED,
     AnyLogEntry,
@@ -60,11 +76,10 @@ from dockyard.saga.state_machine import (
     fold,
     next_actions,
 )
-from dockyard.saga.step_invoker import SagaParticipant, StepInvoker, call_failpoints
+from dockyard.saga.step_invoker import CommandContext, SagaParticipant, StepInvoker, call_failpoints
 from dockyard.saga.tracing import SagaSpanRecorder
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import current_traceparent
 
 # The number of sagas that one process runs at once, at about 10 KiB of memory each. The rest wait in the saga log.
 IN_FLIGHT_MAX = 2000
@@ -80,8 +95,32 @@ REJOIN_DELAY_SECONDS = 1.0
 # within one interval writes its log only at the pivot and at its end.
 FLUSH_INTERVAL_SECONDS = 0.5
 LOG_BATCH_SIZE_MAX = 256
+# While another transaction has locked a saga's row, its write is repeated at this interval, up to this many times.
+BUSY_RETRY_SECONDS, BUSY_ATTEMPTS_MAX = 0.05, 200
 
 log = get_logger(__name__)
+
+
+class LocalStepCommitter(Protocol):
+    """The interface that executes a saga step in the same database transaction as its log entries.
+
+    A pivot normally needs three commits (the decision, the effect and the result), so that recovery never compensates a
+    saga whose pivot was applied. In a single transaction a crash leaves all three or none. A saga's last compensation
+    commits together with the saga's end in the same way.
+    """
+
+    @property
+    def participant(self) -> str:
+        """The name of the saga participant that shares the saga log's database."""
+        ...
+
+    async def commit(self, command: SagaCommand, context: CommandContext, log_append: LogAppendRequest) -> None:
+        """Execute a command, and append the log entries in the same transaction if it succeeds.
+
+        Raises:
+            Exception: If the command failed, the log refused the entries, or the commit is in doubt.
+        """
+        ...
 
 
 @dataclass(slots=True)
@@ -96,8 +135,7 @@ class _SagaRunState:
         unsaved: The entries that are not durable yet.
         queued: True while a background flush waits in the writer's queue.
         stale: True once this run must not write to the log any more.
-        local_commit: A command to commit in one transaction with its log entries.
-        locally_committed: True from the success of `local_commit` until its entries are applied to `state`.
+        is_committing: True during a local commit, whose entries have the next sequence numbers.
         local_commit_tried: True once a local commit was attempted. Each run attempts at most one.
     """
 
@@ -112,8 +150,7 @@ class _SagaRunState:
     unsaved: list[LogRecord] = field(default_factory=list)
     queued: bool = False
     stale: bool = False
-    local_commit: LocalStepCommit | None = None
-    locally_committed: bool = False
+    is_committing: bool = False
     local_commit_tried: bool = False
 
 
@@ -498,8 +535,6 @@ class SagaExecutor:
         state_before, last_seq = run.state, run.seq
         now = self._clock.now()
         records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, start=last_seq + 1)]
-        context = self._invoker.build_context(run.instance, state_before, step, operation, 1)
-        log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
         run.local_commit_tried = True  # Set first: there is no second local attempt, whatever the outcome.
         failpoint_names = [
             f"write:{entry.wire_name}" for entry in entries if not isinstance(entry, StepDone | UndoDone)
@@ -507,13 +542,7 @@ class SagaExecutor:
         failpoint_names.append(f"call:{step.name}.{operation}")
         for failpoint_name in failpoint_names:
             failpoint(f"saga.before-{failpoint_name}")
-        with run.trace.attempt_span(step, operation, 1, is_remote=False):
-            run.local_commit = LocalStepCommit(
-                self._build_command(run, step, operation), context, log_append, current_traceparent()
-            )
-            await self._writer.submit(run)
-        run.local_commit = None
-        if not run.locally_committed:
+        if not await self._try_local_commit(run, step, operation, [*run.unsaved, *records]):
             return
         for failpoint_name in failpoint_names:
             failpoint(f"saga.after-{failpoint_name}")
@@ -522,17 +551,37 @@ class SagaExecutor:
         # Entries appended during the commit reused the sequence numbers of the committed entries. Append them again
         # with new numbers, unless the saga has ended.
         concurrent_entries = [record.entry for record in run.unsaved if record.seq > last_seq]
-        run.state, run.seq, run.unsaved, run.locally_committed = (
-            reduce(apply, entries, state_before),
-            records[-1].seq,
-            [],
-            False,
-        )
+        run.state, run.seq, run.unsaved = reduce(apply, entries, state_before), records[-1].seq, []
         if isinstance(entries[-1], Ended):
             self._report_stop(run)
             return
         for entry in concurrent_entries:
             self._append(run, entry)
+
+    async def _try_local_commit(
+        self, run: _SagaRunState, step: Step, operation: Operation, records: Sequence[LogRecord]
+    ) -> bool:
+        """Return whether a step is known to have committed with `records`.
+
+        If it has committed nevertheless, the run's next write conflicts with those records, and a sweep recovers it.
+        """
+        assert self._committer is not None, "a local commit requires a committer"
+        if self._is_fenced_off(run):
+            return False
+        context = self._invoker.build_context(run.instance, run.state, step, operation, 1)
+        log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
+        run.is_committing = True
+        try:
+            with run.trace.attempt_span(step, operation, 1, is_remote=False), suppress(Exception):
+                # The ordinary command that follows a failure reports the error, and counts its attempts.
+                await self._committer.commit(self._build_command(run, step, operation), context, log_append)
+                return True
+        except asyncio.CancelledError:
+            run.stale = True  # The commit continues, so the unsaved entries may get other sequence numbers.
+            raise
+        finally:
+            run.is_committing = False
+        return False
 
     async def _append_durably(self, run: _SagaRunState, entry: AnyLogEntry) -> None:
         """Append an entry to the saga's log, and wait until it and all earlier entries are durable.
@@ -545,7 +594,7 @@ class SagaExecutor:
         if isinstance(entry, Ended):
             await self._write_final_entry(run)
         else:
-            await self._writer.submit(run)
+            await self._save(run)
         failpoint(f"saga.after-write:{entry_type}")
         if isinstance(entry, Ended | Parked):
             self._report_stop(run)
@@ -558,9 +607,17 @@ class SagaExecutor:
         self._ending_count += 1
         try:
             lazy = self._ending_count < len(self._runs) and not self._is_awaited(run.instance.saga_id)
-            await self._writer.submit(run, lazy=lazy)
+            await self._save(run, lazy=lazy)
         finally:
             self._ending_count -= 1
+
+    async def _save(self, run: _SagaRunState, *, lazy: bool = False) -> None:
+        """Write a saga's buffered log entries. If its row is locked, wait outside the writer, which others need."""
+        for attempt in range(1, BUSY_ATTEMPTS_MAX):
+            with suppress(LockTimeoutError):
+                return await self._writer.submit(run, lazy=lazy and attempt == 1)
+            await self._clock.sleep(BUSY_RETRY_SECONDS)
+        return await self._writer.submit(run)
 
     def _report_stop(self, run: _SagaRunState) -> None:
         state = run.state
@@ -626,38 +683,33 @@ class SagaExecutor:
             run.queued = False  # The next durable write includes these entries.
 
     async def _write(self, runs: Sequence[_SagaRunState]) -> Sequence[DockyardError | None]:
-        """Write the buffered log entries of a batch of sagas, and return an error or None for each saga.
-
-        This also executes any steps that commit together with their entries. Every log write of the executor goes
-        through here, so two writes of one saga never overlap.
-        """
-        appends, commits = {}, {}
+        """Write the buffered log entries of a batch of sagas, and return an error or None for each saga."""
+        appends = {}
         for run in runs:
             run.queued = False
-            saga_id = run.instance.saga_id
             run.stale = run.stale or self._is_fenced_off(run)
-            if run.stale or run.locally_committed:
-                continue
-            if run.local_commit is not None:
-                commits[saga_id] = _with_earlier_records(run.local_commit, run.unsaved)
-            elif run.unsaved:
+            if run.unsaved and not (run.stale or run.is_committing):
+                saga_id = run.instance.saga_id
                 appends[saga_id] = LogAppendRequest(saga_id, tuple(run.unsaved), run.owner_token)
         failpoint("saga.before-write:entries")
-        failure, committed_ids = await self._try_local_commits(list(commits.values()), list(appends.values()))
-        # If the local commits did not write the plain appends, write those in a separate transaction.
-        conflicts = await self._log.write(list(appends.values())) if appends and committed_ids is None else ()
+        conflicts, busy = await self._write_unless_busy(appends)
         failpoint("saga.after-write:entries")
-        for run in runs:
-            if run.instance.saga_id in commits:
-                # Clear it here, so that a flush that was queued meanwhile does not repeat the local commit.
-                run.local_commit = None
-                run.locally_committed = committed_ids is not None and run.instance.saga_id in committed_ids
         return [
-            failure
-            if run.instance.saga_id in commits
+            LockTimeoutError.for_row(run.instance.saga_id)
+            if run.instance.saga_id in busy
             else self._finish_write(run, appends.get(run.instance.saga_id), conflicts)
             for run in runs
         ]
+
+    async def _write_unless_busy(self, appends: Mapping[str, LogAppendRequest]) -> tuple[Collection[str], set[str]]:
+        """Write to the log, and return the ids of the sagas that conflicted, and of those whose rows were locked."""
+        busy: set[str] = set()
+        while free := [log_append for saga_id, log_append in appends.items() if saga_id not in busy]:
+            try:
+                return await self._log.write(free), busy
+            except LogBusyError as error:
+                busy.update(error.saga_ids)
+        return (), busy
 
     def _is_fenced_off(self, run: _SagaRunState) -> bool:
         """Return whether the lease of a saga run has expired, so that another replica may own the saga now.
@@ -670,44 +722,16 @@ class SagaExecutor:
             metrics.SAGA_WRITES_FENCED.labels(LEASE_EXPIRED).inc()
         return True
 
-    async def _try_local_commits(
-        self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
-    ) -> tuple[DockyardError | None, Collection[str] | None]:
-        """Commit a batch of saga steps with their log entries, and return the error and the committed saga ids.
-
-        The error is None unless the database was unavailable or the commit is in doubt; an unexpected exception is only
-        logged. The ids are None if no transaction is known to have committed.
-        """
-        if not commits:
-            return None, None
-        assert self._committer is not None, "a local commit requires a committer"
-        try:
-            return None, await self._committer.commit(commits, appends)
-        except (UnavailableError, InDoubtError) as error:
-            return error, None
-        except Exception:  # A bug. Fall back to ordinary commands, whose retries are bounded and reported.
-            log.exception(
-                "local commit failed; running the saga steps separately",
-                extra={"sagas": [commit.log_append.saga_id for commit in commits]},
-            )
-            return None, None
-
     def _finish_write(
         self, run: _SagaRunState, log_append: LogAppendRequest | None, conflicts: Collection[str]
     ) -> DockyardError | None:
         if log_append is not None and log_append.saga_id not in conflicts:
-            del run.unsaved[: len(log_append.records)]
+            run.unsaved = [record for record in run.unsaved if record.seq > log_append.records[-1].seq]
             return None
         if log_append is not None:
             metrics.SAGA_WRITES_FENCED.labels(TAKEN_OVER).inc()
         run.stale = run.stale or log_append is not None
         return ConflictError("this process no longer owns the saga", code="saga-ownership-lost") if run.stale else None
-
-
-def _with_earlier_records(local_commit: LocalStepCommit, unsaved: Sequence[LogRecord]) -> LocalStepCommit:
-    first = local_commit.log_append.records[0].seq
-    records = (*(record for record in unsaved if record.seq < first), *local_commit.log_append.records)
-    return replace(local_commit, log_append=replace(local_commit.log_append, records=records))
 
 
 def _jitter_factor(saga_id: str) -> float:

@@ -4,7 +4,7 @@ A missing response alone does not distinguish the two. It therefore counts as a 
 same step of another transaction got a response after the attempt began.
 """
 
-from dockyard.errors import DockyardError, RejectedError, UnavailableError
+from dockyard.errors import DockyardError, HandlerTimeoutError, RejectedError, UnavailableError
 from dockyard.saga.log_entries import FaultKind
 
 # The error codes that mean that no response came from the participant itself.
@@ -35,6 +35,8 @@ class FailureClassifier:
         A timeout counts as in doubt if the same call of another transaction got a response after this attempt began at
         `started_at` (monotonic seconds).
         """
+        if error.code == HandlerTimeoutError.default_code:  # The participant is up, and this call has failed.
+            return FaultKind.IN_DOUBT
         if isinstance(error, UnavailableError):
             return FaultKind.UNAVAILABLE
         if error.code in NO_RESPONSE_CODES:

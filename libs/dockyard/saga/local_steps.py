@@ -1,73 +1,54 @@
 """Execution of the steps that run in the coordinator's own process.
 
-A local step commits with an idempotency record, like a participant's action, and steps that arrive together share one
-database transaction. The pivot also records the decision to commit in the saga's row, where it competes with an abort.
+A local step commits with an idempotency record, like a participant's action. The pivot also records the decision to
+commit in the saga's row, where it competes with an abort.
 """
 
-import asyncio
-from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+import math
+from collections.abc import Hashable, Mapping, Sequence
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
-
-import msgspec
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import DockyardError, InDoubtError, RejectedError
+from dockyard.execution.executor import Executor
+from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.barrier import (
     LOCAL_STEP_PREFIX,
-    AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
     BarrierVerdict,
-    DuplicateVerdict,
-    EmptyCompensationVerdict,
     FirstAttemptVerdict,
     InProgressVerdict,
     Operation,
 )
-from dockyard.runtime.batching import Batcher
+from dockyard.participant.results import NO_EFFECT, NewCall, Outcome, StoredResult, known_result, run_once, to_rejection
+from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga import decisions
-from dockyard.saga.calls import LOCAL, Decision, LocalCall, Prefetch
+from dockyard.saga.calls import LOCAL, Decision, LocalCall
 from dockyard.saga.definition import SagaCommand
-from dockyard.saga.local_step_commit import LocalStepCommit
-from dockyard.saga.log import LogAppendRequest, LogConflictError
+from dockyard.saga.log import LogAppendRequest, contains_nul
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import Failure, SagaRun
 from dockyard.saga.step_invoker import CommandContext
-from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import current_traceparent, restore_context, use_context
 from dockyard.transaction import Transaction
 
-log = get_logger(__name__)
 
-
-class LocalWork(msgspec.Struct, frozen=True):
-    """One local call for one saga."""
+@dataclass(frozen=True, slots=True, eq=False)
+class _LocalWork:
+    """One local call for one saga, with the log entries that commit with it if it succeeds."""
 
     call: LocalCall
     run: SagaRun[Any]
-    traceparent: str
+    log_append: LogAppendRequest | None = None
+    context: Context = field(default_factory=copy_context)
 
     @property
-    def key(self) -> BarrierKey:
-        """The key of the call's idempotency record."""
-        return BarrierKey(LOCAL_STEP_PREFIX + self.run.saga_id, self.call.key, self.call.operation)
-
-
-class _StoredOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A local call's result, or its rejection if there is a code, as the idempotency record stores it."""
-
-    result: Any = None
-    code: str = ""
-    message: str = ""
-
-    def to_result(self) -> Any:
-        """Return the result, or the rejection as an exception."""
-        return RejectedError(self.message, code=self.code, is_stored=True) if self.code else self.result
-
-
-_decode_outcome = msgspec.json.Decoder(_StoredOutcome).decode
+    def claim_request(self) -> BarrierClaimRequest:
+        key = BarrierKey(LOCAL_STEP_PREFIX + self.run.saga_id, self.call.key, self.call.operation)
+        return BarrierClaimRequest(key, b"")
 
 
 class LocalStepRunner:
@@ -77,49 +58,42 @@ class LocalStepRunner:
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
-        self._batcher: Batcher[LocalWork, Any] = Batcher(
-            "local saga steps", self._run_batch, key=lambda work: work.run.saga_id
-        )
-        context.on_drain(self._batcher.drain)
+        self._executors: dict[Hashable, Executor[_LocalWork, Outcome]] = {}
 
     async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
-        """Run a local step in the next batch, and return its result as built-in types."""
+        """Run a local step, and return its result as built-in types."""
         call, run = _unpack(command, context)
-        if call.handler is None and not call.decision:
-            return None
-        return await self._batcher.submit(LocalWork(call, run, current_traceparent()))
+        return await self._submit(_LocalWork(call, run)) if call.handler or call.decision else None
 
-    async def commit(
-        self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
-    ) -> Collection[str] | None:
-        """Run local steps, and write the log entries of those that succeed in the same transaction."""
-        batch = [LocalWork(*_unpack(commit.command, commit.context), commit.traceparent) for commit in commits]
-        try:
-            async with self._context.unit() as unit:
-                outcomes = await run_local_calls(unit, batch)
-                succeeded = [
-                    commit.log_append
-                    for commit, outcome in zip(commits, outcomes, strict=True)
-                    if not isinstance(outcome, DockyardError)
-                ]
-                if succeeded or appends:
-                    await append_records(unit.connection, [*succeeded, *appends])
-        except LogConflictError:
-            return None
-        return {log_append.saga_id for log_append in succeeded}
+    async def commit(self, command: SagaCommand, context: CommandContext, log_append: LogAppendRequest) -> None:
+        """Run a local step, and append the log entries in the same transaction if it succeeds."""
+        await self._submit(_LocalWork(*_unpack(command, context), log_append))
 
-    async def _run_batch(self, batch: Sequence[LocalWork]) -> Sequence[Any]:
-        async with self._context.unit() as unit:
-            return await run_local_calls(unit, batch)
+    async def _submit(self, work: _LocalWork) -> Any:
+        call = work.call
+        # The calls of one executor differ at most in their saga's variant, so they share a prefetch function.
+        key = call.key, call.operation, call.decision, call.prefetch, call.group_commit
+        if key not in self._executors:
+            self._executors[key] = Executor(self._context, call.name, _run, group_commit=call.group_commit)
+        outcome = await self._executors[key].submit(work, key=work.run.saga_id)
+        if isinstance(outcome, Exception):
+            raise outcome
+        if outcome.code:
+            raise to_rejection(outcome)
+        return outcome.result
 
 
 class ExternalStepRunner:
-    """The participant for external steps, which calls their functions directly."""
+    """The participant for external steps, which calls their functions without a transaction."""
+
+    def __init__(self, settings: ServiceSettings) -> None:
+        self._settings = settings
 
     async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
         """Call an external step's function, and return its result as built-in types."""
         call, run = _unpack(command, context)
-        return await call.handler(run)
+        # The step's own timeout applies. It counts as an outage of the outside system.
+        return await run_handler(self._settings, None, HandlerCall(call.key, partial(call.handler, run), math.inf))
 
 
 def _unpack(command: SagaCommand, context: CommandContext) -> tuple[Any, SagaRun[Any]]:
@@ -127,111 +101,47 @@ def _unpack(command: SagaCommand, context: CommandContext) -> tuple[Any, SagaRun
     return call, run.failed_with(Failure(context.undo_code, context.undo_message)) if context.undo_code else run
 
 
-async def run_local_calls(unit: UnitOfWork, batch: Sequence[LocalWork]) -> list[Any]:
-    """Run at most one local call per saga, and return each result or `DockyardError`. A failed call has no effect."""
-    wanted = {work.run.saga_id: work.call.decision for work in batch if work.call.decision}
+async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
+    """Record the sagas' decisions, run their handlers once, and append the log entries of those that succeed."""
+    wanted = {work.run.saga_id: work.call.decision for work in group if work.call.decision}
     # First, so that this transaction and an abort both lock the saga's row before any of the application's rows.
     lost_commits = await decisions.record(unit.connection, wanted)
-    outcomes: dict[str, Any] = {work.run.saga_id: lost_commits.get(work.run.saga_id) for work in batch}
-    outcomes |= await _run_once(
-        unit, [work for work in batch if work.call.handler and work.run.saga_id not in lost_commits]
-    )
-    failed_commits = [
-        saga_id
-        for saga_id, decision in wanted.items()
-        if decision is Decision.COMMIT and saga_id not in lost_commits and isinstance(outcomes[saga_id], DockyardError)
-    ]
+    outcomes: dict[_LocalWork, Outcome] = {work: lost_commits.get(work.run.saga_id, NO_EFFECT) for work in group}
+    runnable = [work for work in group if work.call.handler and work.run.saga_id not in lost_commits]
+    prefetch = group[0].call.prefetch
+    load = prefetch and (lambda part: prefetch(Transaction(unit), [work.run for work in part]))
+    outcomes |= await run_once(unit, runnable, partial(_plan, unit), load)
+    failed = {work for work, outcome in outcomes.items() if isinstance(outcome, Exception) or outcome.code}
+    failed_commits = [work.run.saga_id for work in runnable if work in failed and work.call.decision is Decision.COMMIT]
     await decisions.withdraw_commits(unit.connection, failed_commits)
+    if appends := [work.log_append for work in group if work.log_append and work not in failed]:
+        await append_records(unit.connection, appends)
     return list(outcomes.values())
 
 
-async def _run_once(unit: UnitOfWork, batch: Sequence[LocalWork]) -> Mapping[str, Any]:
-    """Run the handlers that have not run before, and return all outcomes by saga id."""
-    barrier = unit.context.safeguards.barrier(unit.connection)
-    verdicts = await barrier.claim([BarrierClaimRequest(work.key, b"") for work in batch])
-    outcomes: dict[str, Any] = {}
-    new: list[tuple[LocalWork, Any]] = []
-    for work, verdict in zip(batch, verdicts, strict=True):
-        if (known := _known_outcome(verdict)) is not None:
-            outcomes[work.run.saga_id] = known.to_result()
-        else:
-            assert isinstance(verdict, FirstAttemptVerdict), f"a local step's record has no result: {verdict}"
-            new.append((work, verdict.do_result and _decode_outcome(verdict.do_result).result))
-    results = await _run_handlers(unit, new)
-    stored = {work.key: _to_stored(work, result) for (work, _), result in zip(new, results, strict=True)}
-    await barrier.store_results([(key, msgspec.json.encode(outcome)) for key, outcome in stored.items() if outcome])
-    await barrier.release([key for key, outcome in stored.items() if outcome is None])
-    for (work, _), result in zip(new, results, strict=True):
-        outcome = stored[work.key]
-        outcomes[work.run.saga_id] = result if outcome is None else outcome.to_result()
-    return outcomes
+async def _plan(unit: UnitOfWork, verdicts: Mapping[_LocalWork, BarrierVerdict]) -> dict[_LocalWork, NewCall | Outcome]:
+    return {work: _plan_one(unit, work, verdict) for work, verdict in verdicts.items()}
 
 
-def _known_outcome(verdict: BarrierVerdict) -> _StoredOutcome | None:
-    match verdict:
-        case DuplicateVerdict(result=stored):
-            return _decode_outcome(stored)
-        case AlreadyCompensatedVerdict():
-            return _StoredOutcome(code="already-compensated", message="the compensation ran before this step")
-        case EmptyCompensationVerdict():
-            return _StoredOutcome()
-        case FirstAttemptVerdict(do_result=stored) | InProgressVerdict(do_result=stored) if (
-            stored is not None and _decode_outcome(stored).code
-        ):
-            # The step was rejected, so there is nothing to compensate or to store. A repeat finds no result either.
-            return _StoredOutcome()
-        case _:
-            return None
-
-
-def _to_stored(work: LocalWork, result: Any) -> _StoredOutcome | None:
-    """Return the outcome to store, or None if the call must be tried again.
-
-    A compensation or a step after the pivot is never given up.
-    """
-    if not isinstance(result, DockyardError):
-        return _StoredOutcome(result)
-    is_compensation = work.call.operation is Operation.UNDO or work.call.decision is Decision.ABORT
-    is_final = isinstance(result, RejectedError) and not is_compensation and not work.call.must_succeed
-    return _StoredOutcome(code=result.code, message=result.message) if is_final else None
-
-
-async def _run_handlers(unit: UnitOfWork, items: Sequence[tuple[LocalWork, Any]]) -> list[Any]:
-    async def prefetch(group: Sequence[tuple[LocalWork, Any]]) -> object:
-        runs: defaultdict[Prefetch, list[SagaRun[Any]]] = defaultdict(list)
-        for work, _ in group:
-            if work.call.prefetch is not None:
-                runs[work.call.prefetch].append(work.run)
-        return [await hook(Transaction(unit), hook_runs) for hook, hook_runs in runs.items()]
-
-    async def handle(item: tuple[LocalWork, Any]) -> Any:
-        work, action_result = item
-        with use_context(restore_context(work.traceparent)):
-            return await _call_handler(unit, work, action_result)
-
-    results = await unit.run_each(items, handle, prefetch)
-    return [_report_bug(work, result) for (work, _), result in zip(items, results, strict=True)]
-
-
-async def _call_handler(unit: UnitOfWork, work: LocalWork, action_result: Any) -> Any:
-    """Call a handler with its timeout. The executor's own timeout stops only the wait for the batch, not the batch."""
+def _plan_one(unit: UnitOfWork, work: _LocalWork, verdict: BarrierVerdict) -> NewCall | Outcome:
+    if not isinstance(verdict, FirstAttemptVerdict | InProgressVerdict):
+        return known_result(verdict) or NO_EFFECT
+    action = NO_EFFECT if verdict.do_result is None else StoredResult.decode(verdict.do_result)
+    if action.code:
+        return NO_EFFECT  # The step was rejected, so there is nothing to compensate.
     call = work.call
-    assert call.handler is not None
-    timeout = asyncio.timeout(call.timeout_seconds + unit.context.settings.breakpoint_seconds)
-    try:
-        async with timeout:
-            return await call.handler(Transaction(unit, work.run.id, call.key), work.run, action_result)
-    except TimeoutError:
-        if not timeout.expired():
-            raise
-        raise InDoubtError(f"{call.key} did not finish within {call.timeout_seconds} s", code="step-timeout") from None
+    # A compensation or a step after the pivot is never given up.
+    is_compensation = call.operation is Operation.UNDO or call.decision is Decision.ABORT
+    run = partial(_call_handler, unit, work, action.result)
+    return NewCall(
+        HandlerCall(call.name, run, call.timeout_seconds, work.context),
+        is_rejection_final=not is_compensation and not call.must_succeed,
+    )
 
 
-def _report_bug(work: LocalWork, result: Any) -> Any:
-    """Log an unexpected exception, and replace it with an error that counts towards the step's retry limit."""
-    if isinstance(result, DockyardError) or not isinstance(result, Exception):
-        return result
-    extra = {"saga_id": work.run.saga_id, "step": work.call.key}
-    with use_context(restore_context(work.traceparent)):
-        log.error("saga step raised an unexpected error", exc_info=result, extra=extra)
-    return InDoubtError(f"{type(result).__name__}: {result}", code="internal")
+async def _call_handler(unit: UnitOfWork, work: _LocalWork, action_result: Any) -> StoredResult:
+    assert work.call.handler is not None
+    result = await work.call.handler(Transaction(unit, work.run.id, work.call.key), work.run, action_result)
+    if contains_nul(result):
+        raise TypeError(f"the result of {work.call.name} has a NUL character, which the saga log cannot store")
+    return StoredResult(result=result)

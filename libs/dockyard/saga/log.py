@@ -10,6 +10,7 @@ from typing import Any, Protocol
 import msgspec
 from opentelemetry.context import Context
 
+from dockyard.errors import LockTimeoutError
 from dockyard.saga.log_entries import AnyLogEntry, Ended, ForceClosed, Parked, Resumed, Skipped, TakenOver, UndoDecided
 from dockyard.saga.state_machine import FORCED
 
@@ -118,6 +119,14 @@ class LogConflictError(Exception):
         self.saga_ids = saga_ids
 
 
+class LogBusyError(LockTimeoutError):
+    """Error raised when other transactions have locked the sagas in `saga_ids`. Nothing was written."""
+
+    def __init__(self, saga_ids: Collection[str]) -> None:
+        super().__init__("another transaction is changing the saga; retry")
+        self.saga_ids = saga_ids
+
+
 class SagaLog(Protocol):
     """The interface of the durable, append-only log that sagas are recovered from.
 
@@ -130,6 +139,9 @@ class SagaLog(Protocol):
         Writing the same records again changes nothing. A saga conflicts if another process owns it, or if its log has a
         different entry with one of the sequence numbers. Its log is then unchanged, and the other sagas are still
         written.
+
+        Raises:
+            LogBusyError: Instead of waiting for a saga that another transaction has locked.
         """
         ...
 

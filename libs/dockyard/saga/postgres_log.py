@@ -17,6 +17,7 @@ from dockyard.saga.log import (
     RESUMED,
     RUNNING,
     LogAppendRequest,
+    LogBusyError,
     LogConflictError,
     LogRecord,
     SagaInstance,
@@ -58,14 +59,11 @@ INSERT_RECORDS = text(
     *timestamp_arrays("times"),
 )
 
-# The fencing check: returns the sagas that the writer no longer owns. A concurrent takeover inserts an entry with the
-# same sequence number as the writer's, so only one of the two can commit.
-SELECT_FENCED_OFF = text(
-    """
-    SELECT saga_id FROM unnest(:saga_ids, :owner_tokens) AS own (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
-     WHERE sagas.owner_token IS DISTINCT FROM own.owner_token
-    """
-).bindparams(*text_arrays("saga_ids"), *bigint_arrays("owner_tokens"))
+# Locks the sagas for the fencing check. It does not wait, so that one saga's lock delays no other saga's write.
+LOCK_OWNERS = text(
+    "SELECT saga_id, owner_token FROM sagas WHERE saga_id = ANY(:saga_ids) FOR NO KEY UPDATE SKIP LOCKED"
+).bindparams(*text_arrays("saga_ids"))
+SELECT_EXISTING = text("SELECT saga_id FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
 
 # Updates the status and the owner. An ended saga sends no more commands, so its sensitive fields are erased.
 SET_STATUS = text(
@@ -149,35 +147,33 @@ async def append_records(connection: Connection, appends: Sequence[LogAppendRequ
 
     Raises:
         LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.
+        LogBusyError: If another transaction has locked a saga.
     """
-    # Sorted, so that two coordinators that write at the same time cannot deadlock.
-    columns = _record_columns(sorted(appends, key=lambda log_append: log_append.saga_id))
+    await _lock_as_owner(connection, appends)
+    columns = _record_columns(appends)
     if await connection.count(INSERT_RECORDS, columns) < len(columns["seqs"]):
         # Rare: this is a retry after an in-doubt commit, or another replica has written to the log.
         conflicts = (await connection.execute(SELECT_CONFLICTS, columns)).column()
         if conflicts:
             raise LogConflictError(conflicts)
-    if (fence_params := _fence_params(appends)) and (
-        fenced_off := (await connection.execute(SELECT_FENCED_OFF, fence_params)).column()
-    ):
-        raise LogConflictError(fenced_off)
     await _set_status(connection, appends)
 
 
-def _fence_params(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
-    """Return the SQL parameters for checking that a writer still owns the sagas whose logs it appends to.
-
-    Takeovers and operators' writes are not checked. The dict is empty if no append needs the check.
-    """
-    owned = [log_append for log_append in appends if log_append.owner_token and not log_append.is_takeover]
-    return (
-        {
-            "saga_ids": [log_append.saga_id for log_append in owned],
-            "owner_tokens": [log_append.owner_token for log_append in owned],
-        }
-        if owned
-        else {}
-    )
+async def _lock_as_owner(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
+    """Lock the sagas, and check that the writer still owns them. Takeovers and operators' writes need no ownership."""
+    saga_ids = [log_append.saga_id for log_append in appends]
+    owners = dict(map(tuple, await connection.execute(LOCK_OWNERS, {"saga_ids": saga_ids})))
+    if (skipped := [saga_id for saga_id in saga_ids if saga_id not in owners]) and (
+        busy := (await connection.execute(SELECT_EXISTING, {"saga_ids": skipped})).column()
+    ):
+        raise LogBusyError(busy)
+    fenced_off = [
+        log_append.saga_id
+        for log_append in appends
+        if log_append.owner_token not in {0, owners.get(log_append.saga_id)} and not log_append.is_takeover
+    ]
+    if skipped or fenced_off:
+        raise LogConflictError({*skipped, *fenced_off})
 
 
 def _record_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:

@@ -18,6 +18,9 @@ from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import PurgeTask
 from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
+from dockyard.execution.cohorts import CohortScheduler
+from dockyard.execution.signatures import name_of
+from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.saga import decisions
 from dockyard.saga.calls import EXTERNAL, LOCAL, Decision
 from dockyard.saga.compiler import CompiledSaga
@@ -82,7 +85,8 @@ class CoordinatorRuntime:
     def __init__(self, context: ServiceContext, sagas: Mapping[tuple[str, int], CompiledSaga]) -> None:
         self.context = context
         self.sagas = sagas
-        self.log = PostgresSagaLog(context.database)
+        self.log = PostgresSagaLog(context.reserved_database)
+        self._cohorts: set[CohortScheduler] = set()
         settings = context.settings
         self.participants = {
             name: create_remote_participant(
@@ -107,7 +111,7 @@ class CoordinatorRuntime:
         )
         self.executor: SagaExecutor = SagaExecutor(
             {f"{name} {version}": saga.plan for (name, version), saga in sagas.items()},
-            {LOCAL: local_steps, EXTERNAL: ExternalStepRunner(), **self.participants},
+            {LOCAL: local_steps, EXTERNAL: ExternalStepRunner(settings), **self.participants},
             self.log,
             context.membership,
             context.clock,
@@ -162,9 +166,13 @@ class CoordinatorRuntime:
         tx.unit.defer(self._insert, instance)
 
     async def _insert(self, unit: UnitOfWork, instances: list[SagaInstance]) -> None:
-        unit.after_commit(partial(self._run_new, await insert_sagas(unit.connection, instances)))
+        new = await insert_sagas(unit.connection, instances)
+        unit.after_commit(partial(self._run_new, new, unit.cache.get(CohortScheduler)))
 
-    def _run_new(self, instances: Sequence[SagaInstance]) -> None:
+    def _run_new(self, instances: Sequence[SagaInstance], cohorts: CohortScheduler | None) -> None:
+        if cohorts is not None:
+            self._cohorts.add(cohorts)
+            cohorts.record_started(instance.saga_id for instance in instances)
         for instance in instances:
             self._watcher.mark_local(instance.saga_id)
         self.executor.start(instances)
@@ -196,7 +204,8 @@ class CoordinatorRuntime:
             await decisions.record_abort(tx.connection, saga_id, failure)
             if saga.declaration.on_abort is not None:
                 run = saga.new_run(saga_id, msgspec.json.decode(row.input), {}).failed_with(failure)
-                await saga.declaration.on_abort(Transaction(tx.unit, transaction_id_of(saga_id)), run)
+                on_abort = partial(saga.declaration.on_abort, Transaction(tx.unit, transaction_id_of(saga_id)), run)
+                await run_handler(self.context.settings, tx.connection, HandlerCall(name_of(on_abort), on_abort))
             tx.after_commit(partial(self._announce_abort, saga_id, failure))
         return True
 
@@ -252,6 +261,8 @@ class CoordinatorRuntime:
         return SagaStatus(describe_state(state), failure, state.results, mode)
 
     def _on_stop(self, instance: SagaInstance, state: SagaState) -> None:
+        for cohorts in self._cohorts:
+            cohorts.record_finished([instance.saga_id])
         self._watcher.publish(instance.saga_id, _Change(has_stopped=True, status=self._to_status(instance, state)))
 
     async def _load_changes(self, saga_ids: Sequence[str]) -> Mapping[str, _Change]:

@@ -24,10 +24,12 @@ from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.eventsourcing.history_api import history_router
+from dockyard.eventsourcing.projection import Applier, Projection, for_each_batch, for_each_event
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
 from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
-from dockyard.eventsourcing.projection import Projection, for_each_event
 from dockyard.eventsourcing.repository import Repository
+from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.signatures import name_of
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
@@ -44,8 +46,7 @@ from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
 from dockyard.participant.action_handler import ActionHandler, RequestHandler
 from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.batch_action import BatchActionHandler, BatchFunction
-from dockyard.participant.command_handler import CommandHandler, CommandSettings
+from dockyard.participant.commands import CommandHandler
 from dockyard.participant.endpoints import create_servicer, trail_router
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
 from dockyard.participant.registered_action import RegisteredAction
@@ -62,7 +63,6 @@ from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_client import ResilientHttpClient
 from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.runtime.background_tasks import BackgroundTask
-from dockyard.runtime.batching import LingerPolicy
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.settings import ServiceSettings
@@ -153,7 +153,7 @@ class Service(Generic[S]):
         self._resources: list[Resource[Any]] = []
         self._servicers: list[DeclaredServicer] = []
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
-        self._action_names: set[str] = set()
+        self._actions: dict[str, RegisteredAction[Any, Any]] = {}
         self._handler_names: set[str] = set()
         self._context: ServiceContext | None = None
         self.choreography_rules: Sequence[Rule] = ()
@@ -215,7 +215,12 @@ class Service(Generic[S]):
         return task
 
     def action(
-        self, action: Action[RequestT, ResultT], *, labels: ActionLabels | None = None
+        self,
+        action: Action[RequestT, ResultT],
+        *,
+        labels: ActionLabels | None = None,
+        timeout_seconds: float | None = None,
+        group_commit: bool = False,
     ) -> Callable[[RequestHandler[RequestT, ResultT]], ActionHandler[RequestT, ResultT]]:
         """Implement an action: `async def handler(tx, request)` returns the result or raises `RejectedError`.
 
@@ -226,26 +231,20 @@ class Service(Generic[S]):
         Args:
             action: The contract, whose `participant` is this service.
             labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
+            timeout_seconds: How long each of the action's functions may run before it is cancelled and rolled back.
+                Defaults to the setting `HANDLER_TIMEOUT_SECONDS`, 4.5. Give the saga's step a longer timeout.
+            group_commit: Let calls that arrive together run one after another in one transaction, which saves CPU and
+                lock waits on a hot row. The results are those of separate transactions. A group still shares
+                transaction-scoped state: `SET LOCAL`, temporary tables, `session.info`, and writes from `tx.defer`,
+                which come last. Constraints and triggers see several changes to a row as one. If anything goes wrong
+                in a group, or it takes a second, each of its calls runs a second time, alone.
 
         Raises:
+            TypeError: If the handler is not async, or has other parameters.
             ValueError: If the action belongs to another service, or is already implemented.
         """
-        return lambda handler: self.add_action(ActionHandler(lambda: self.context, action, handler, labels))
-
-    def batch_action(
-        self, action: Action[RequestT, ResultT], *, labels: ActionLabels | None = None
-    ) -> Callable[[BatchFunction[RequestT, ResultT]], BatchActionHandler[RequestT, ResultT]]:
-        """Implement a hot action with `async def handler(batch)`, which applies a whole `ActionBatch`.
-
-        With set-based SQL this needs much less CPU than `action`, but more code. The one handler implements
-        every `Phase`. It returns one outcome for each item, in order: the result for `ACT` and `TRY`, None for the
-        other phases, or a `DockyardError` such as `RejectedError`. Nothing is rolled back for an item that gets an
-        error, so decide in memory first, and write only what has succeeded.
-
-        If the handler raises, nothing is committed, and the commands run again in smaller batches. The arguments are
-        those of `action`.
-        """
-        return lambda handler: self.add_action(BatchActionHandler(lambda: self.context, action, handler, labels))
+        options = HandlerOptions(timeout_seconds, group_commit)
+        return lambda handler: self.add_action(ActionHandler(lambda: self.context, action, handler, labels, options))
 
     def external_action(
         self,
@@ -253,6 +252,8 @@ class Service(Generic[S]):
         *,
         labels: ActionLabels | None = None,
         timeout_seconds: float = CALL_TIMEOUT_SECONDS,
+        hook_timeout_seconds: float | None = None,
+        group_commit: bool = False,
     ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
         """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
 
@@ -263,12 +264,15 @@ class Service(Generic[S]):
             action: The contract, whose `participant` is this service.
             labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
             timeout_seconds: The deadline of one call of a function, which `http_client` obeys. Defaults to 8.
+            hook_timeout_seconds: The timeout of the `before` and `after` hooks. See `timeout_seconds` in `action`.
+            group_commit: Let the hooks of several calls share transactions. See `action`.
 
         Raises:
             ValueError: If the action belongs to another service, or is already implemented.
         """
+        options = HandlerOptions(hook_timeout_seconds, group_commit)
         return lambda function: self.add_action(
-            ExternalActionHandler(lambda: self.context, action, function, labels, timeout_seconds)
+            ExternalActionHandler(lambda: self.context, action, function, labels, timeout_seconds, options)
         )
 
     def add_action(self, registered: ActionT) -> ActionT:
@@ -277,12 +281,12 @@ class Service(Generic[S]):
         if action.participant != self.name:
             raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")
         self._reserve_name(action.name)
-        if not self._action_names:
+        if not self._actions:
             self.add_servicer(
                 PARTICIPANT_SERVICE, lambda: create_servicer(self.context), add_ParticipantServiceServicer_to_server
             )
             self.app.include_router(trail_router(self.name, lambda: self.context))
-        self._action_names.add(action.name)
+        self._actions[action.name] = registered
         self.resource(registered.start)
         return registered
 
@@ -292,13 +296,13 @@ class Service(Generic[S]):
         name: str = "",
         ordering_key: Callable[[Any], Hashable] | None = None,
         reject_concurrent: bool = False,
-        linger: LingerPolicy | None = None,
-        on_dropped: Callable[[Any], None] | None = None,
+        timeout_seconds: float | None = None,
+        group_commit: bool = False,
     ) -> Callable[[RequestHandler[RequestT, ResultT]], CommandHandler[RequestT, ResultT]]:
         """Declare a write that an endpoint runs at most once per idempotency key: `async def handler(tx, request)`.
 
-        Requests that arrive together share one database transaction (group commit). The return annotation must be
-        None, a Pydantic model, a dataclass or a protobuf message, because the result is stored for retries.
+        The return annotation must be None, a Pydantic model, a dataclass or a protobuf message, because the result is
+        stored for retries.
 
         Args:
             name: Scopes the command's idempotency keys. Defaults to the function's name, with hyphens.
@@ -306,18 +310,25 @@ class Service(Generic[S]):
                 requests with equal keys run in order, in separate database transactions.
             reject_concurrent: If true, a retry that arrives while this process still handles its idempotency key
                 raises `RequestInProgressError`. By default it waits, and gets the same result.
-            linger: Delays a batch to collect more requests. It takes the number of queued requests and the seconds
-                waited so far, and returns the seconds to wait further. By default nothing is delayed.
-            on_dropped: Called with a request that never ran, because its caller was cancelled while it was queued.
+            timeout_seconds: How long the handler may run. See `action`.
+            group_commit: Let requests that arrive together share a transaction. See `action`. If the handler starts
+                sagas, a busy service also delays it briefly, so that the sagas pass through their steps together.
 
         Raises:
-            TypeError: If the handler has no supported return annotation.
+            TypeError: If the handler is not async, has other parameters, or has no supported return annotation.
             ValueError: If another command or an action has the same name.
         """
-        settings = CommandSettings(name, ordering_key, linger, on_dropped, reject_concurrent)
+        options = HandlerOptions(timeout_seconds, group_commit)
 
         def register(handler: RequestHandler[RequestT, ResultT]) -> CommandHandler[RequestT, ResultT]:
-            command = CommandHandler(lambda: self.context, handler, settings)
+            command = CommandHandler(
+                lambda: self.context,
+                handler,
+                options,
+                name=name,
+                ordering_key=ordering_key,
+                reject_concurrent=reject_concurrent,
+            )
             self._reserve_name(command.name)
             self.resource(command.start)
             return command
@@ -378,12 +389,18 @@ class Service(Generic[S]):
             self._messaging.add_published(topic)
 
     def subscribe(
-        self, topic: Topic, event_type: type, *more_types: type, when: Callable[[Any], bool] | None = None
+        self,
+        topic: Topic,
+        event_type: type,
+        *more_types: type,
+        when: Callable[[Any], bool] | None = None,
+        timeout_seconds: float | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Declare a handler, `async def handle(tx, event)`, for some of a topic's event types.
 
-        Each event takes effect once, on one replica, and in order for its key, which is `tx.id`. If the handler raises,
-        the event is retried, and finally becomes a dead letter. See `dockyard.messaging`.
+        Each event has its own transaction. It takes effect once, on one replica, and in order for its key, which is
+        `tx.id`. If the handler raises or times out, the event is retried, and finally becomes a dead letter. See
+        `dockyard.messaging`.
 
         Args:
             topic: The topic to consume.
@@ -391,30 +408,37 @@ class Service(Generic[S]):
                 declaration, and commit together.
             *more_types: Further types for the same handler.
             when: A filter. An event for which it returns False is skipped without a database transaction.
+            timeout_seconds: How long the handler may run, while later events wait. See `action`.
 
         Raises:
             ValueError: If the topic does not declare an event type, or this service as a subscriber.
         """
 
         def register(handler: HandlerT) -> HandlerT:
-            event_types = (event_type, *more_types)
-            self._messaging.add_subscription(Subscription(topic, event_types, call_per_event(handler), when))
+            call = call_per_event(handler, timeout_seconds)
+            self._messaging.add_subscription(Subscription(topic, (event_type, *more_types), call, when))
             return handler
 
         return register
 
     def subscribe_batch(
-        self, topic: Topic, event_type: type, *more_types: type, when: Callable[[Any], bool] | None = None
+        self,
+        topic: Topic,
+        event_type: type,
+        *more_types: type,
+        when: Callable[[Any], bool] | None = None,
+        timeout_seconds: float | None = None,
     ) -> Callable[[BatchHandlerT], BatchHandlerT]:
         """Like `subscribe`, but pass the events that arrive together in one call, so that one statement handles them.
 
         The handler is `async def handle(batch)`. The batch is a non-empty sequence of `(tx, event)` pairs that share
         one database transaction, with at most one event per key. If the handler raises, each event is retried alone.
+        If the service also has a `subscribe` handler for the topic, each batch has one event.
         """
 
         def register(handler: BatchHandlerT) -> BatchHandlerT:
-            event_types = (event_type, *more_types)
-            self._messaging.add_subscription(Subscription(topic, event_types, call_per_batch(handler), when))
+            call = call_per_batch(handler, timeout_seconds)
+            self._messaging.add_subscription(Subscription(topic, (event_type, *more_types), call, when, lambda: True))
             return handler
 
         return register
@@ -429,36 +453,48 @@ class Service(Generic[S]):
         return self._repositories[cls]
 
     def projection(
-        self, *, of: type[Aggregate] | Sequence[type[Aggregate]], tables: Sequence[Any], name: str = ""
+        self,
+        *,
+        of: type[Aggregate] | Sequence[type[Aggregate]],
+        tables: Sequence[Any],
+        name: str = "",
+        timeout_seconds: float | None = None,
     ) -> Callable[[ProjectionHandler], Projection]:
         """Declare a read model (CQRS): `async def handler(session: AsyncSession, event: RecordedEvent) -> None`.
 
         The handler gets the events in the order in which they were stored. Its writes commit together with the
-        projection's checkpoint, so each event takes effect once. If it raises, that aggregate's events are retried with
-        backoff, and the other aggregates continue. See `dockyard.eventsourcing` for an example.
+        projection's checkpoint, so each event takes effect once. If it raises or times out, that aggregate's events are
+        retried with backoff, and the other aggregates continue. See `dockyard.eventsourcing` for an example.
 
         Args:
             of: The aggregate class, or classes, whose events the handler gets.
             tables: All SQLAlchemy models or tables that the handler writes. Nothing else may write them, because a
                 rebuild replaces them.
             name: The name of the checkpoint. Defaults to the function's name. A new name starts from the first event.
+            timeout_seconds: How long the handler may run, while later events wait. See `action`.
         """
-        return lambda handler: self._add_projection(name or handler.__name__, of, tables, for_each_event(handler))
+        return lambda handler: self._add_projection(name, of, tables, handler, for_each_event(handler, timeout_seconds))
 
     def batch_projection(
-        self, *, of: type[Aggregate] | Sequence[type[Aggregate]], tables: Sequence[Any], name: str = ""
+        self,
+        *,
+        of: type[Aggregate] | Sequence[type[Aggregate]],
+        tables: Sequence[Any],
+        name: str = "",
+        timeout_seconds: float | None = None,
     ) -> Callable[[ProjectionBatchHandler], Projection]:
         """Declare a `projection` whose handler takes `(connection, events)`, up to 500 events, for set-based SQL."""
-        return lambda handler: self._add_projection(name or handler.__name__, of, tables, handler)
+        return lambda handler: self._add_projection(name, of, tables, handler, for_each_batch(handler, timeout_seconds))
 
     def _add_projection(
         self,
         name: str,
         of: type[Aggregate] | Sequence[type[Aggregate]],
         tables: Sequence[Any],
-        handler: ProjectionBatchHandler,
+        handler: Callable[..., Awaitable[None]],
+        applier: Applier,
     ) -> Projection:
-        projection = Projection(name, of, tables, handler, lambda: self.context)
+        projection = Projection(name or name_of(handler), of, tables, handler, applier, lambda: self.context)
         self._projection_admin.add(projection)
         self.resource(projection.open)
         return projection
@@ -488,9 +524,12 @@ class Service(Generic[S]):
         runner = RuleRunner(self.name, rules, coordinator)
         self.choreography_rules = tuple(rules)
         self.publishes(*(publish.topic for rule in rules for publish in get_publications(rule)))
-        for subscription in runner.create_subscriptions():
+        for subscription in runner.create_subscriptions(self._has_group_commit):
             self._messaging.add_subscription(subscription)
-        self.resource(lambda context: runner.start(context, self._action_names))
+        self.resource(lambda context: runner.start(context, self._actions))
+
+    def _has_group_commit(self, action: str) -> bool:
+        return action in self._actions and self._actions[action].options.group_commit
 
     def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.

@@ -35,6 +35,7 @@ BATCH_SIZE = Histogram(names.METRIC_BATCH_SIZE, "Number of items per batch", ("b
 BATCH_DURATION_SECONDS = Histogram(
     names.METRIC_BATCH_DURATION_SECONDS, "Processing time per batch in seconds", ("batch",), buckets=_DURATION_BUCKETS
 )
+GROUPS_FAILED = Counter(names.METRIC_GROUPS_FAILED, "Groups of calls that were rolled back and run alone", ("handler",))
 SAGAS_FINISHED = Counter(names.METRIC_SAGAS_FINISHED, "Sagas that finished or were parked", ("saga", "outcome"))
 SAGAS_RUNNING = Gauge(names.METRIC_SAGAS_RUNNING, "Sagas running on this replica")
 SAGA_WRITES_FENCED = Counter(

@@ -8,23 +8,22 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.errors import RejectedError, StartupError
+from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.signatures import check_handler
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.command_options import CommandOptions
+from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
 from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.recovery import CallRecovery
 from dockyard.participant.external.transactions import Waiting
-from dockyard.participant.handler_calls import Prefetch
 from dockyard.participant.pending_outcomes import Pending
 from dockyard.participant.registered_action import RegisteredAction
 from dockyard.participant.results import from_outcome, to_result
-from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.runtime.failpoints import declare_failpoints
-from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
@@ -69,22 +68,25 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
 
     TCC and two-phase commit both need `try_`, `confirm` and `cancel`, because an outside system cannot join a prepared
     transaction. In a choreography, the rule's event is published when the result is committed.
-    """
 
-    is_slow = True
+    Attributes:
+        function: The decorated function, which a unit test can call.
+    """
 
     def __init__(
         self,
         get_context: Callable[[], ServiceContext],
         action: Action[RequestT, ResultT],
         function: CallFunction[RequestT, ResultT],
-        labels: ActionLabels | None = None,
-        timeout_seconds: float = CALL_TIMEOUT_SECONDS,
+        labels: ActionLabels | None,
+        timeout_seconds: float,
+        options: HandlerOptions,
     ) -> None:
-        super().__init__(get_context, action, labels)
+        super().__init__(get_context, action, labels, options)
+        self.function = function
         self._main: ExternalFunction[Any] = ExternalFunction(function)
         self._functions = DeclaredFunctions(
-            action, {CallKind.EXECUTE: self._main}, timeout_seconds, self.find_purged_result
+            action, {CallKind.EXECUTE: self._main}, timeout_seconds, options, self.find_purged_result
         )
         declare_failpoints(*call_failpoints(action.participant))
 
@@ -127,14 +129,15 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         """
         return self._main.after(hook)
 
-    def prefetch(self, load: Callable[[Transaction, Sequence[tuple[str, str]]], Awaitable[T]]) -> Prefetch[T]:
-        """Declare `async def load(tx, steps)`, which loads the rows for the hooks of a whole batch with one query.
+    def prefetch(self, load: PrefetchFunction[tuple[str, str]]) -> PrefetchFunction[tuple[str, str]]:
+        """Declare `async def load(tx, steps)`, which loads the rows for the hooks of a whole group with one query.
 
         `steps` holds the `(tx.id, tx.step)` of each hook. The action's own `before` hook is not included, because its
         step has no rows yet. The returned rows stay in the session, where `session.get` finds them without a query.
         """
-        prefetch = self._functions.prefetch = Prefetch(load)
-        return prefetch
+        check_handler(load, "tx", "steps")
+        self._functions.prefetch = load
+        return load
 
     @property
     def missing_compensation(self) -> str | None:
@@ -155,25 +158,21 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         context.get(_start_backlog_monitor)
         context.get(self._create_recovery)
 
-    async def execute(
-        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
-    ) -> ResultT | None:
+    async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command, and wait for the outside system. The framework calls this."""
-        outcome = await runtime.context.get(self._create_executor).execute(command, options)
+        outcome = await context.get(self._create_executor).execute(command, deadline_at)
         return to_result(outcome, self.action.result_codec)
 
-    async def execute_in_unit(
-        self, runtime: ParticipantRuntime, unit: UnitOfWork, commands: Sequence[ActionCommand]
-    ) -> list[Any]:
+    async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Any]:
         """Record commands in the caller's unit of work, and make their calls after its commit."""
-        recorder = runtime.context.get(self._create_executor).recorder
-        progress = await recorder.begin(unit, commands, wait_for_locks=True, will_call=False)
+        recorder = unit.context.get(self._create_executor).recorder
+        progress = await recorder.begin(unit, commands, will_call=False)
         codec = self.action.result_codec
         outcomes = [
             Pending() if isinstance(item, UnfinishedCall | Waiting) else from_outcome(item, codec) for item in progress
         ]
         pending = [command for command, outcome in zip(commands, outcomes, strict=True) if isinstance(outcome, Pending)]
-        unit.after_commit(partial(runtime.context.get(self._create_recovery).enqueue, pending))
+        unit.after_commit(partial(unit.context.get(self._create_recovery).enqueue, pending))
         return outcomes
 
     async def recover(self) -> None:

@@ -1,20 +1,20 @@
 """The execution of an external action's commands: begin, call the outside system, finish."""
 
-import asyncio
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any
 
 from msgspec.structs import replace
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, InDoubtError, RejectedError
+from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, HandlerTimeoutError, InDoubtError, RejectedError
+from dockyard.execution.executor import Executor
+from dockyard.execution.signatures import name_of
+from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
@@ -24,17 +24,15 @@ from dockyard.participant.external.functions import (
 )
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.transactions import CallRecorder, CompletedCall, Progress, Waiting
-from dockyard.participant.handler_calls import check_result
-from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, to_outcome
+from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, encode_result, to_stored
 from dockyard.participant.two_phase import TwoPhaseResource
-from dockyard.runtime.batching import Batcher
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_context import current_request, use_request_context
 from dockyard.runtime.single_flight import SingleFlight
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import use_context
 
-# Responses arrive one by one. While other calls are in flight, a batch waits up to this long for more results, so that
+# Responses arrive one by one. While other calls are in flight, a group waits up to this long for more results, so that
 # they share one commit.
 FINISH_LINGER_SECONDS = 0.008
 # A function that ignores its deadline is cancelled this much later. One that obeys it raises a more precise error.
@@ -59,34 +57,30 @@ class ExternalExecutor:
         self.recorder = CallRecorder(functions)
         self._context = context
         self._functions = functions
-        self._two_phase = context.get(TwoPhaseResource)
         self._calls_in_flight = 0
         name = functions.action.name
         self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
-        self._begin_batcher: Batcher[ActionCommand, Progress] = Batcher(
-            f"begin {name}",
-            partial(self._begin, wait_for_locks=False),
-            key=lambda command: command.step_key,
-            blocked_handler=partial(self._begin, wait_for_locks=True),
-            monotonic=context.clock.monotonic,
+        context.on_drain(self._single_flight.drain)
+        self._two_phase = TwoPhaseResource(context, name, self.recorder.vote)
+        group_commit = functions.options.group_commit
+        self._begins: Executor[ActionCommand, Progress] = Executor(
+            context, f"begin {name}", partial(self.recorder.begin, will_call=True), group_commit=group_commit
         )
-        self._finish_batcher: Batcher[CompletedCall, Outcome] = Batcher(
+        self._finishes: Executor[CompletedCall, Outcome] = Executor(
+            context,
             f"finish {name}",
-            partial(self._finish, wait_for_locks=False),
-            key=lambda item: item.call.command.step_key,
-            blocked_handler=partial(self._finish, wait_for_locks=True),
+            self.recorder.finish,
+            group_commit=group_commit,
             linger=lambda _, waited_seconds: FINISH_LINGER_SECONDS - waited_seconds if self._calls_in_flight else 0.0,
         )
-        for component in (self._single_flight, self._begin_batcher, self._finish_batcher):
-            context.on_drain(component.drain)
 
-    async def execute(self, command: ActionCommand, options: CommandOptions) -> Outcome:
+    async def execute(self, command: ActionCommand, deadline_at: float) -> Outcome:
         """Execute a command, including its part in two-phase commit."""
         if command.mode is ExecutionMode.PREPARE:
             if command.operation is Operation.DO:
-                return await self._prepare(command, options.deadline_at)
-            await self._two_phase.finish(command, wait_for_locks=options.wait_for_locks)
-        return await self.run(command, options.deadline_at)
+                return await self._prepare(command, deadline_at)
+            await self._two_phase.finish(command)
+        return await self.run(command, deadline_at)
 
     async def run(self, command: ActionCommand, deadline_at: float = math.inf) -> StoredResult:
         """Bring a command to its stored result, or join an identical command that is already in flight.
@@ -103,17 +97,17 @@ class ExternalExecutor:
 
     async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
         with use_context(command.trace_context):
-            progress = await self._begin_batcher.submit(command, deadline=deadline_at)
+            progress = await self._begins.submit(command, key=command.step_key, deadline_at=deadline_at)
             if isinstance(progress, Exception):
                 raise progress
             with _reporting_in_doubt(command):
                 # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
                 while isinstance(progress, Waiting):
                     await self.run(progress.blocker)
-                    progress = await self._begin_batcher.submit(command)
+                    progress = await self._begins.submit(command, key=command.step_key)
                 if isinstance(progress, UnfinishedCall):
                     result = await self._call(progress, deadline_at)
-                    progress = await self._finish_batcher.submit(CompletedCall(progress, result))
+                    progress = await self._finishes.submit(CompletedCall(progress, result), key=command.step_key)
                 if isinstance(progress, Exception):
                     raise progress
                 return progress
@@ -122,58 +116,49 @@ class ExternalExecutor:
         """Make a hold at the outside system, and then prepare the transaction that starts its confirm."""
         # A rejected step is not compensated, so it must be rejected before the hold is made.
         self._two_phase.check_name(command)
-        await self._two_phase.store.require_support()
+        await self._two_phase.require_support()
         result = await self.run(command, deadline_at)
         if result.code:
             return result
         with _reporting_in_doubt(command):
-            outcome = await self._two_phase.prepare(command, partial(self.recorder.vote, command), deadline_at)
+            outcome = await self._two_phase.prepare(command, deadline_at)
             if isinstance(outcome, Exception):
                 raise outcome
             return outcome
 
     async def _call(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
         """Call the outside system, and return the result to store. Only an action or a try can be rejected."""
-        codec = self._functions.action.result_codec
         before_call, after_call = call_failpoints(self._context.name)
         failpoint(before_call)
         try:
-            value = await self._call_function(call, deadline_at)
+            result = await self._call_function(call, deadline_at)
         except RejectedError as rejection:
             if call.command.operation is not Operation.DO:
                 raise ManualActionRequiredError(rejection.message, code=rejection.code) from rejection
-            value = rejection
+            result = to_stored(rejection)
         failpoint(after_call)
-        if call.command.operation is not Operation.DO:
-            return NO_EFFECT if call.kind is CallKind.CANCEL_IN_DOUBT else StoredResult(call.argument)
-        outcome = to_outcome(value, codec)
-        assert isinstance(outcome, StoredResult), "a result or a rejection is always stored"
-        return outcome
+        return result
 
-    async def _call_function(self, call: UnfinishedCall, deadline_at: float) -> Any:
+    async def _call_function(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
         assert call.kind is not None, "a waiting command has no call"
         command, function = call.command, self._functions.get(call.kind).function
-        timeout_seconds = self._functions.timeout_seconds + self._context.settings.breakpoint_seconds
-        deadline_at = min(deadline_at, self._context.clock.monotonic() + timeout_seconds)
+        name, timeout_seconds, settings = name_of(function), self._functions.timeout_seconds, self._context.settings
+        deadline_at = min(deadline_at, self._context.clock.monotonic() + timeout_seconds + settings.breakpoint_seconds)
         argument = decode_argument(command, call.kind, call.argument)
+        run = partial(function, identify_call(command, is_retry=call.attempted), argument)
         self._calls_in_flight += 1
         try:
             with use_request_context(replace(current_request(), deadline=deadline_at)):
-                async with asyncio.timeout(timeout_seconds + CANCEL_DELAY_SECONDS):
-                    value = await function(identify_call(command, is_retry=call.attempted), argument)
-        except TimeoutError as error:
-            raise InDoubtError(f"{function.__name__} timed out; retry the same command") from error
+                value = await run_handler(
+                    settings, None, HandlerCall(name, run, timeout_seconds + CANCEL_DELAY_SECONDS)
+                )
+        except (TimeoutError, HandlerTimeoutError) as error:
+            raise InDoubtError(f"{name} timed out; retry the same command") from error
         finally:
             self._calls_in_flight -= 1
-        return check_result(function, value, command.action.result_codec) if command.operation is Operation.DO else None
-
-    async def _begin(self, commands: Sequence[ActionCommand], *, wait_for_locks: bool) -> list[Progress]:
-        async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
-            return await self.recorder.begin(unit, commands, wait_for_locks=wait_for_locks, will_call=True)
-
-    async def _finish(self, completed: Sequence[CompletedCall], *, wait_for_locks: bool) -> list[Outcome]:
-        async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
-            return await self.recorder.finish(unit, completed, wait_for_locks=wait_for_locks)
+        if command.operation is Operation.DO:
+            return encode_result(name, value, command.action.result_codec)
+        return NO_EFFECT if call.kind is CallKind.CANCEL_IN_DOUBT else StoredResult(call.argument)
 
 
 @contextmanager

@@ -7,10 +7,13 @@ from typing import Any, Generic, TypeVar
 
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import InDoubtError, InvalidRequestError
+from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.signatures import check_handler, name_of
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.handler_calls import Prefetch
+from dockyard.participant.results import StoredResult
 from dockyard.transaction import Transaction
 
 T = TypeVar("T")
@@ -66,17 +69,24 @@ class ExternalFunction(Generic[T]):
     """
 
     def __init__(self, function: Callable[[ExternalCall, T], Awaitable[Any]]) -> None:
+        check_handler(function, "call", "argument")
         self.function = function
         self.before_hook: Hook[T] | None = None
         self.after_hook: Hook[T] | None = None
 
+    async def __call__(self, call: ExternalCall, argument: T) -> Any:
+        """Call the decorated function directly, as a unit test does."""
+        return await self.function(call, argument)
+
     def before(self, hook: Hook[T]) -> Hook[Any]:
         """Declare `async def hook(tx, argument)`, which commits once, before the first call."""
+        check_handler(hook, "tx", "argument")
         self.before_hook = hook
         return hook
 
     def after(self, hook: Hook[T]) -> Hook[Any]:
         """Declare `async def hook(tx, argument)`, which commits once, after the call has succeeded."""
+        check_handler(hook, "tx", "argument")
         self.after_hook = hook
         return hook
 
@@ -95,15 +105,17 @@ class DeclaredFunctions:
         action: The contract.
         by_kind: The functions that call the outside system.
         timeout_seconds: The deadline of one call of a function.
+        options: The timeout of the hooks, and whether they use group commit.
         find_purged_result: Rebuilds the action's result after its idempotency record was purged.
-        prefetch: Loads the rows for the hooks of a batch.
+        prefetch: Loads the rows for the hooks of a group.
     """
 
     action: Action[Any, Any]
     by_kind: dict[CallKind, ExternalFunction[Any]]
     timeout_seconds: float
-    find_purged_result: Callable[[UnitOfWork, ActionCommand], Awaitable[Any]]
-    prefetch: Prefetch[Any] | None = None
+    options: HandlerOptions
+    find_purged_result: Callable[[Transaction], Awaitable[StoredResult]]
+    prefetch: PrefetchFunction[tuple[str, str]] | None = None
 
     def get(self, kind: CallKind) -> ExternalFunction[Any]:
         """Return a function. Raises `InvalidRequestError`, which is not stored, if it was not declared."""
@@ -120,9 +132,10 @@ class DeclaredFunctions:
 
     def decorator_name(self, kind: CallKind) -> str:
         """Return the decorator that declares a function, for error messages."""
-        return f"@{self.by_kind[CallKind.EXECUTE].function.__name__}.{'try_' if kind is CallKind.TRY else kind}"
+        return f"@{name_of(self.by_kind[CallKind.EXECUTE].function)}.{'try_' if kind is CallKind.TRY else kind}"
 
-    async def load(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> None:
-        """Run the prefetch hook for the commands' steps."""
-        if self.prefetch is not None and commands:
-            await self.prefetch.load(unit, [command.step_key for command in commands])
+    async def load(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> object:
+        """Run the prefetch function for the commands' steps, and return its rows."""
+        if self.prefetch is None or not commands:
+            return None
+        return await self.prefetch(Transaction(unit), [command.step_key for command in commands])

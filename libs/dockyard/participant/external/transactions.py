@@ -1,10 +1,14 @@
 """The database transactions before (begin) and after (finish) a batch of calls to an outside system."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Any
 
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import DockyardError, InvalidRequestError, RejectedError
+from dockyard.execution.calls import call_handlers
+from dockyard.execution.signatures import name_of
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import (
     BarrierVerdict,
@@ -15,18 +19,14 @@ from dockyard.participant.barrier import (
 )
 from dockyard.participant.external import call_table
 from dockyard.participant.external.call_table import StepRecords, UnfinishedCall
-from dockyard.participant.external.functions import DeclaredFunctions, decode_argument
+from dockyard.participant.external.functions import DeclaredFunctions, Hook, decode_argument
 from dockyard.participant.external.plan import CallKind, NoCall, RepeatCall, StartCall, WaitFor, decide
-from dockyard.participant.handler_calls import call_handlers
-from dockyard.participant.holds import add_holds, delete_holds
+from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds
 from dockyard.participant.pending_outcomes import OutcomeListeners
-from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, from_outcome, known_result, to_outcome
-from dockyard.telemetry.tracing import use_context
+from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, from_outcome, known_result, to_stored
+from dockyard.transaction import Transaction
 
 ALREADY_COMPENSATED = StoredResult(code="already-compensated", message="the action was cancelled before it finished")
-HOLD_NOT_FOUND = StoredResult(
-    code="hold-not-found", message="the transaction has no held or prepared action to confirm"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,15 +55,12 @@ class CallRecorder:
         self._functions = functions
         self._codec = functions.action.result_codec
 
-    async def begin(
-        self, unit: UnitOfWork, commands: Sequence[ActionCommand], *, wait_for_locks: bool, will_call: bool
-    ) -> list[Progress]:
+    async def begin(self, unit: UnitOfWork, commands: Sequence[ActionCommand], *, will_call: bool) -> list[Progress]:
         """Pass commands through the barrier, and record the calls that they need.
 
         Args:
             unit: The transaction, which must commit before any call is made.
             commands: At most one for each step.
-            wait_for_locks: If false, a hook that needs a locked row fails at once.
             will_call: True if the caller makes the returned calls itself, so that later attempts are retries.
         """
         barrier = unit.context.safeguards.barrier(unit.connection)
@@ -79,8 +76,8 @@ class CallRecorder:
             for command, call in progress.items()
             if isinstance(call, UnfinishedCall) and command.operation not in steps[command.step_key].state.started
         ]
-        errors = await self._run_before_hooks(unit, new_calls, wait_for_locks=wait_for_locks)
-        progress |= {command: to_outcome(error, self._codec) for command, error in errors.items()}
+        errors = await self._run_before_hooks(unit, new_calls)
+        progress |= {command: _to_outcome(error) for command, error in errors.items()}
         changed = {
             command: item
             for command, item in progress.items()
@@ -89,9 +86,7 @@ class CallRecorder:
         await self._save_progress(unit, changed, steps, will_call=will_call)
         return [progress[command] for command in commands]
 
-    async def finish(
-        self, unit: UnitOfWork, completed: Sequence[CompletedCall], *, wait_for_locks: bool
-    ) -> list[Outcome]:
+    async def finish(self, unit: UnitOfWork, completed: Sequence[CompletedCall]) -> list[Outcome]:
         """Store the results of calls. A command that another process has finished meanwhile keeps its result."""
         commands = [item.call.command for item in completed]
         await call_table.lock_steps(unit.connection, commands)
@@ -102,7 +97,7 @@ class CallRecorder:
             command: steps[command.step_key].results.get(command.operation) or NO_EFFECT for command in late
         }
         new = [item for item in completed if item.call.command.key in unfinished]
-        errors = await self._run_after_hooks(unit, new, wait_for_locks=wait_for_locks)
+        errors = await self._run_after_hooks(unit, new)
         recorded = [item for item in new if item.call.command not in errors]
         results = {item.call.command: item.result for item in recorded}
         await self._end_calls(unit, results)
@@ -113,7 +108,7 @@ class CallRecorder:
         outcomes |= {**results, **errors}
         return [outcomes[command] for command in commands]
 
-    async def vote(self, command: ActionCommand, unit: UnitOfWork, wait_for_locks: bool) -> tuple[Outcome, bool]:
+    async def vote(self, unit: UnitOfWork, command: ActionCommand) -> tuple[Outcome, bool]:
         """Record the confirm of a held action in the transaction that two-phase commit will prepare.
 
         Once that transaction commits, recovery completes the confirm even if the coordinator never sends it.
@@ -127,7 +122,7 @@ class CallRecorder:
             return result, False
         confirm = replace(command, operation=Operation.CONFIRM, request=None)
         call = UnfinishedCall(confirm, CallKind.CONFIRM, result.payload or b"")
-        for error in (await self._run_before_hooks(unit, [call], wait_for_locks=wait_for_locks)).values():
+        for error in (await self._run_before_hooks(unit, [call])).values():
             raise error
         await call_table.save_calls(unit.connection, [call])
         return result, True
@@ -166,10 +161,12 @@ class CallRecorder:
                 return NO_EFFECT
 
     async def _plan_after_purge(self, unit: UnitOfWork, command: ActionCommand) -> Progress:
-        (found,) = await unit.run_each([command], partial(self._functions.find_purged_result, unit))
-        if isinstance(found, Exception):
+        find, timeout_seconds = self._functions.find_purged_result, self._functions.options.timeout_seconds
+        call = command.build_call(unit, f"the find function of {command.action.name}", find, timeout_seconds)
+        (found,) = await call_handlers(unit, [call])
+        if isinstance(found, DockyardError) or found.payload is None:
             return found
-        return NO_EFFECT if found is None else UnfinishedCall(command, CallKind.COMPENSATE, self._codec.encode(found))
+        return UnfinishedCall(command, CallKind.COMPENSATE, found.payload)
 
     async def _save_progress(
         self,
@@ -216,50 +213,62 @@ class CallRecorder:
         await unit.context.get(OutcomeListeners).notify(unit, outcomes)
 
     async def _run_before_hooks(
-        self, unit: UnitOfWork, calls: Sequence[UnfinishedCall], *, wait_for_locks: bool
-    ) -> dict[ActionCommand, Exception]:
-        """Run the `before` hooks of new calls, and return the errors by command."""
-
-        async def run_hook(call: UnfinishedCall) -> None:
+        self, unit: UnitOfWork, calls: Sequence[UnfinishedCall]
+    ) -> dict[ActionCommand, DockyardError]:
+        """Run the `before` hooks of new calls, and return the refusals by command."""
+        hooks: dict[ActionCommand, tuple[Hook[Any], Any]] = {}
+        errors: dict[ActionCommand, DockyardError] = {}
+        for call in calls:
             assert call.kind is not None, "a waiting command has no call"
-            hook = self._functions.hooks(call.kind).before_hook
-            if hook is not None:
-                with use_context(call.command.trace_context):
-                    await hook(call.command.transaction(unit), decode_argument(call.command, call.kind, call.argument))
-
-        async def prefetch(group: Sequence[UnfinishedCall]) -> None:
-            # The step of a new action has no rows yet.
-            await self._functions.load(
-                unit, [call.command for call in group if call.command.operation is not Operation.DO]
-            )
-
-        values = await call_handlers(unit, calls, run_hook, prefetch, wait_for_locks=wait_for_locks)
-        return {call.command: error for call, error in zip(calls, values, strict=True) if error is not None}
+            try:
+                if hook := self._functions.hooks(call.kind).before_hook:
+                    hooks[call.command] = hook, decode_argument(call.command, call.kind, call.argument)
+            except InvalidRequestError as error:
+                errors[call.command] = error
+        # The step of a new action has no rows yet.
+        return errors | await self._run_hooks(unit, hooks, lambda command: command.operation is not Operation.DO)
 
     async def _run_after_hooks(
-        self, unit: UnitOfWork, completed: Sequence[CompletedCall], *, wait_for_locks: bool
-    ) -> dict[ActionCommand, Exception]:
-        """Run the `after` hooks of completed calls, and return the errors by command."""
-
-        async def run_hook(item: CompletedCall) -> None:
+        self, unit: UnitOfWork, completed: Sequence[CompletedCall]
+    ) -> dict[ActionCommand, DockyardError]:
+        """Run the `after` hooks of completed calls, and return the refusals by command."""
+        hooks: dict[ActionCommand, tuple[Hook[Any], Any]] = {}
+        for item in completed:
             command, kind = item.call.command, item.call.kind
             assert kind is not None, "a waiting command has no call"
-            hook = self._functions.hooks(kind).after_hook
-            if hook is not None:
-                is_action = command.operation is Operation.DO
-                argument = (
-                    from_outcome(item.result, self._codec)
-                    if is_action
-                    else decode_argument(command, kind, item.call.argument)
-                )
-                with use_context(command.trace_context):
-                    await hook(command.transaction(unit), argument)
+            if hook := self._functions.hooks(kind).after_hook:
+                if command.operation is Operation.DO:
+                    hooks[command] = hook, from_outcome(item.result, self._codec)
+                else:
+                    hooks[command] = hook, decode_argument(command, kind, item.call.argument)
+        return await self._run_hooks(unit, hooks, lambda _: True)
 
-        async def prefetch(group: Sequence[CompletedCall]) -> None:
-            await self._functions.load(unit, [item.call.command for item in group])
+    async def _run_hooks(
+        self,
+        unit: UnitOfWork,
+        hooks: Mapping[ActionCommand, tuple[Hook[Any], Any]],
+        has_rows: Callable[[ActionCommand], bool],
+    ) -> dict[ActionCommand, DockyardError]:
+        """Call each command's hook with its argument, and return the refusals by command."""
 
-        values = await call_handlers(unit, completed, run_hook, prefetch, wait_for_locks=wait_for_locks)
-        return {item.call.command: error for item, error in zip(completed, values, strict=True) if error is not None}
+        async def run(hook: Hook[Any], argument: Any, tx: Transaction) -> None:
+            await hook(tx, argument)
+
+        async def load(part: slice) -> object:
+            return await self._functions.load(unit, list(filter(has_rows, list(hooks)[part])))
+
+        calls = [
+            command.build_call(
+                unit, name_of(hook), partial(run, hook, argument), self._functions.options.timeout_seconds
+            )
+            for command, (hook, argument) in hooks.items()
+        ]
+        values = await call_handlers(unit, calls, load)
+        return {command: error for command, error in zip(hooks, values, strict=True) if error is not None}
+
+
+def _to_outcome(refusal: DockyardError) -> Outcome:
+    return to_stored(refusal) if isinstance(refusal, RejectedError) else refusal
 
 
 def _is_open(verdict: BarrierVerdict) -> bool:

@@ -33,14 +33,21 @@ DURATION_SAMPLES_MAX = 15
 class CohortScheduler:
     """A batching policy that briefly delays new work until enough items are queued to run as one group (cohort).
 
-    Pass `linger_seconds` as the `linger` policy of the first `Batcher` in the pipeline.
+    A command with group commit has one. The work in flight is the sagas that its calls have started.
 
     Args:
         monotonic: Returns the monotonic time in seconds.
         replica_count: Returns the number of replicas that share the work, including this one.
+        on_finished: Called when work has finished, so that a delayed group can decide again.
     """
 
-    def __init__(self, monotonic: Callable[[], float], replica_count: Callable[[], int] = lambda: 1) -> None:
+    def __init__(
+        self,
+        monotonic: Callable[[], float],
+        replica_count: Callable[[], int] = lambda: 1,
+        on_finished: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_finished = on_finished
         self._monotonic = monotonic
         self._replica_count = replica_count
         # The start time of each in-flight item, oldest first.
@@ -94,6 +101,7 @@ class CohortScheduler:
         if len(self._in_flight) < before:
             self._expected = max(self._queued + before, self._expected if now < self._expected_until else 0)
             self._expected_until = now + SUCCESSOR_LINGER_SHARE * self._linger_seconds_max
+            self._on_finished()
 
     def _evict_stale(self, now: float) -> None:
         """Stop counting work items as in flight once they have run for twice the maximum batching delay.

@@ -1,0 +1,120 @@
+"""Calling the handlers of one transaction, so that a call that is refused leaves no writes. See ADR 60."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import copy_context
+from functools import partial
+from typing import Any, TypeVar
+
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.execution.watchdog import HandlerCall, Watchdog
+
+R = TypeVar("R")
+
+# Loads the rows for the calls in a slice into the session, and returns them: a session has only weak references.
+RowLoader = Callable[[slice], Awaitable[object]]
+
+
+class GroupFailedError(Exception):
+    """An error for a call that was refused after it had written, which its group cannot undo alone."""
+
+
+async def call_handlers(
+    unit: UnitOfWork, calls: Sequence[HandlerCall[R]], prefetch: RowLoader | None = None
+) -> list[R | DockyardError]:
+    """Make the calls in order, and return each result or refusal, such as a `RejectedError` or a `NotFoundError`.
+
+    A call that has the transaction to itself runs in a savepoint, which a refusal rolls back. The calls of a group
+    share a session and its flushes instead.
+
+    Raises:
+        Exception: Any other error of a handler, or `GroupFailedError`. The caller must roll back the transaction.
+    """
+    if not calls:
+        return []
+    watchdog = Watchdog(unit.context.settings, unit.connection)
+    group = _CallSequence(unit, watchdog, calls, prefetch)
+    if len(calls) > 1 or unit.group_seconds_max is not None:
+        return await watchdog.run(group.call_all(), unit.group_seconds_max)
+    await unit.flush()  # An error in earlier writes is not this call's refusal.
+    try:
+        async with unit.savepoint():
+            return [await watchdog.run(group.call_only())]
+    except DockyardError as error:
+        if not _is_refusal(error):
+            raise
+        return [error]
+
+
+def _is_refusal(error: DockyardError) -> bool:
+    return not isinstance(error, UnavailableError | InDoubtError)
+
+
+class _CallSequence:
+    """The calls of one transaction, with the rows that were loaded for them."""
+
+    def __init__(
+        self, unit: UnitOfWork, watchdog: Watchdog, calls: Sequence[HandlerCall[Any]], prefetch: RowLoader | None
+    ) -> None:
+        self._unit = unit
+        self._watchdog = watchdog
+        self._calls = calls
+        self._prefetch = prefetch
+        self._rows: object = None
+
+    async def call_only(self) -> Any:
+        """Make the only call, and write what it has buffered."""
+        await self._load(slice(None))
+        result = await self._watchdog.call(self._calls[0])
+        await self._flush()
+        return result
+
+    async def call_all(self) -> list[Any]:
+        """Make the calls of a group, each of which sees the database as the earlier ones have left it."""
+        connection, outcomes = self._unit.connection, []
+        await connection.end_session()
+        await self._load(slice(None))
+        has_prefetched_rows = True
+        for index, call in enumerate(self._calls):
+            if not has_prefetched_rows:
+                await self._load(slice(index, index + 1))
+            outcome, needs_reload = await self._call_shared(call)
+            outcomes.append(outcome)
+            if needs_reload:
+                await connection.end_session()
+                has_prefetched_rows = False
+        await connection.end_session()
+        await self._flush()
+        return outcomes
+
+    async def _call_shared(self, call: HandlerCall[Any]) -> tuple[Any, bool]:
+        """Make one call of a group. Return its outcome, and whether the next call needs a new session."""
+        unit, connection = self._unit, self._unit.connection
+        session = connection.handler_session
+        session.is_shared, session.has_changes = True, False
+        statements, deferred, callbacks = connection.raw_statement_count, unit.deferred_count, len(unit.callbacks)
+        try:
+            result = await self._watchdog.call(call)
+        except DockyardError as error:
+            if not _is_refusal(error):
+                raise
+            session.note_changes()
+            if session.has_changes or (connection.raw_statement_count, unit.deferred_count) != (statements, deferred):
+                raise GroupFailedError(f"{call.name} raised {error.code} after it had written") from error
+            del unit.callbacks[callbacks:]
+            return error, False
+        session.note_changes()
+        return result, session.needs_reload or connection.raw_statement_count != statements
+
+    async def _load(self, part: slice) -> None:
+        if self._prefetch is not None:
+            first, *others = self._calls[part]
+            context = copy_context() if others else first.context
+            load = partial(self._prefetch, part)
+            call = HandlerCall(f"the prefetch function of {first.name}", load, first.timeout_seconds, context)
+            self._rows = await self._watchdog.call(call)
+
+    async def _flush(self) -> None:
+        """Write the buffered items. This is supervised too, because `tx.defer` takes an application's function."""
+        first = self._calls[0]
+        await self._watchdog.call(HandlerCall(f"the writes of {first.name}", self._unit.flush, first.timeout_seconds))

@@ -1,0 +1,252 @@
+"""Commands: a service's own writes, which run at most once per idempotency key, as Stripe's requests do."""
+
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Generic, TypeVar, cast, get_type_hints
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import RequestInProgressError
+from dockyard.execution.cohorts import CohortScheduler
+from dockyard.execution.executor import Executor, HandlerOptions, KeyedLocks
+from dockyard.execution.signatures import check_handler, name_of
+from dockyard.execution.watchdog import HandlerCall, run_handler
+from dockyard.participant.barrier import (
+    BarrierClaimRequest,
+    BarrierKey,
+    BarrierVerdict,
+    KeyReusedVerdict,
+    Operation,
+    build_claim_request,
+)
+from dockyard.participant.results import (
+    NO_EFFECT,
+    NewCall,
+    Outcome,
+    StoredResult,
+    encode_result,
+    key_reused_error,
+    known_result,
+    run_once,
+    to_result,
+)
+from dockyard.participant.retention import KeepKeys, KeyPurge, start_key_purge
+from dockyard.payloads import Codec, codec_for
+from dockyard.runtime.request_context import callers_key
+from dockyard.transaction import Transaction
+
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+T = TypeVar("T")
+
+# Loads the rows for some requests into the session, and returns them.
+PrefetchFunction = Callable[[Transaction, Sequence[RequestT]], Awaitable[object]]
+
+
+@dataclass(frozen=True, slots=True)
+class CallResult(Generic[T]):
+    """The result of a command.
+
+    Attributes:
+        value: What the handler returned.
+        replayed: True if the handler did not run, because an earlier request had the same idempotency key.
+    """
+
+    value: T
+    replayed: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class _CommandRequest:
+    request: Any
+    key: str = ""
+    claim_request: BarrierClaimRequest | None = None
+    context: Context = field(default_factory=copy_context)
+    is_replay: bool = False
+
+
+class CommandHandler(Generic[RequestT, ResultT]):
+    """A command that was declared with `Service.command`. Await it, as `await request_trip(body, key=key)`, to run it.
+
+    Attributes:
+        name: The name under which the command's idempotency keys are recorded.
+        function: The decorated function, which a unit test can call.
+    """
+
+    def __init__(
+        self,
+        get_context: Callable[[], ServiceContext],
+        function: Callable[[Transaction, RequestT], Awaitable[ResultT]],
+        options: HandlerOptions,
+        *,
+        name: str = "",
+        ordering_key: Callable[[Any], Hashable] | None = None,
+        reject_concurrent: bool = False,
+    ) -> None:
+        check_handler(function, "tx", "request")
+        self.name = name or name_of(function).strip("_").replace("_", "-")
+        self.function = function
+        self._get_context = get_context
+        self._options = options
+        self._ordering_key = ordering_key
+        self._reject_concurrent = reject_concurrent
+        self._result_codec: Codec[ResultT] = _result_codec(function)
+        self._prefetch: PrefetchFunction[RequestT] | None = None
+        self._keep_keys: KeepKeys | None = None
+        self._key_locks = KeyedLocks()
+        # The claims of this process's unfinished requests, by idempotency key.
+        self._in_progress: dict[str, BarrierClaimRequest] = {}
+
+    async def __call__(self, request: RequestT, *, key: str | None = None, fingerprint: bytes | None = None) -> ResultT:
+        """Run the command, and return the handler's result once it has committed.
+
+        Args:
+            request: Passed to the handler.
+            key: The client's idempotency key. A later request from the same caller with the same key gets the first
+                one's result or `RejectedError`, and the handler does not run. Any other error leaves the key unused.
+                Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`.
+            fingerprint: The content that must be equal in requests with one key. Defaults to the encoded request. Pass
+                it if the request has parts that differ between retries, such as a new id.
+
+        Raises:
+            IdempotencyKeyReusedError: If the key was used with a different request.
+            RequestInProgressError: With `reject_concurrent`, if this process is still handling the key.
+            UnavailableError: If nothing was committed. Retry.
+            InDoubtError: If the outcome is unknown. Retry with the same key.
+            Exception: Whatever the handler raised. Its writes were discarded.
+        """
+        return (await self.execute(request, key=key, fingerprint=fingerprint)).value
+
+    async def execute(
+        self, request: RequestT, *, key: str | None = None, fingerprint: bytes | None = None
+    ) -> CallResult[ResultT]:
+        """Run the command as a call does, and also report whether the result is a replay."""
+        if key is None:
+            return await self._submit(_CommandRequest(request))
+        key = callers_key(key)
+        request_type: type = type(request)
+        payload = codec_for(request_type).encode(request) if fingerprint is None else fingerprint
+        claim_request = key_claim_request(key, self.name, payload)
+        if self._reject_concurrent and key in self._in_progress:
+            if self._in_progress[key] != claim_request:
+                raise key_reused_error()
+            raise RequestInProgressError("a request with this Idempotency-Key is still in progress; retry later")
+        async with self._key_locks.hold(key):
+            self._in_progress[key] = claim_request
+            try:
+                return await self._submit(_CommandRequest(request, key, claim_request))
+            finally:
+                del self._in_progress[key]
+
+    def prefetch(self, load: PrefetchFunction[RequestT]) -> PrefetchFunction[RequestT]:
+        """Declare `async def load(tx, requests)`, which loads the rows of a whole group with one query.
+
+        It works as `ActionHandler.prefetch` does.
+        """
+        check_handler(load, "tx", "requests")
+        self._prefetch = load
+        return load
+
+    def keep_keys(
+        self, hook: Callable[[Transaction, Sequence[ResultT]], Awaitable[Sequence[bool]]]
+    ) -> Callable[[Transaction, Sequence[ResultT]], Awaitable[Sequence[bool]]]:
+        """Declare a hook, `async def keep(tx, results)`, that keeps idempotency keys beyond the retention period.
+
+        Use it if the command starts work that may stay unfinished for longer, so that a late retry does not start it
+        again. The purge passes the stored results of a batch of expired keys, and the hook returns one bool for each:
+        true keeps the key, and later purges ask again. The keys of rejected requests are purged without asking.
+        """
+        check_handler(hook, "tx", "results")
+
+        async def keep(unit: UnitOfWork, payloads: Sequence[bytes]) -> Sequence[bool]:
+            run = partial(hook, Transaction(unit), [self._result_codec.decode(payload) for payload in payloads])
+            call = HandlerCall(name_of(hook), run, self._options.timeout_seconds)
+            return await run_handler(unit.context.settings, unit.connection, call)
+
+        self._keep_keys = keep
+        return hook
+
+    def start(self, context: ServiceContext) -> None:
+        """Create the command's queue for one run. The service calls this at startup."""
+        context.get(self._create_executor)
+        context.get(start_key_purge)
+        if self._keep_keys is not None:
+            context.get(KeyPurge).hooks[self.name] = self._keep_keys
+
+    async def _submit(self, queued: _CommandRequest) -> CallResult[ResultT]:
+        executor = self._get_context().get(self._create_executor)
+        outcome = await executor.submit(queued, key=self._ordering_key and self._ordering_key(queued.request))
+        return CallResult(cast(ResultT, to_result(outcome, self._result_codec)), queued.is_replay)
+
+    def _create_executor(self, context: ServiceContext) -> Executor[_CommandRequest, Outcome]:
+        linger = context.get(self._create_cohorts).linger_seconds
+        return Executor(context, self.name, self._run, group_commit=self._options.group_commit, linger=linger)
+
+    def _create_cohorts(self, context: ServiceContext) -> CohortScheduler:
+        return CohortScheduler(
+            context.clock.monotonic,
+            lambda: context.membership.size,
+            lambda: context.get(self._create_executor).recheck_linger(),
+        )
+
+    async def _run(self, unit: UnitOfWork, requests: Sequence[_CommandRequest]) -> list[Outcome]:
+        if unit.group_seconds_max is not None:
+            cohorts = unit.cache[CohortScheduler] = unit.context.get(self._create_cohorts)
+            monotonic = unit.context.clock.monotonic
+            started_at = monotonic()
+            unit.after_commit(lambda: cohorts.record_batch_duration(monotonic() - started_at))
+        prefetch = self._prefetch
+        load = prefetch and (lambda part: prefetch(Transaction(unit), [queued.request for queued in part]))
+        return list((await run_once(unit, requests, partial(self._plan, unit), load)).values())
+
+    async def _plan(
+        self, unit: UnitOfWork, verdicts: Mapping[_CommandRequest, BarrierVerdict]
+    ) -> dict[_CommandRequest, NewCall | Outcome]:
+        plans: dict[_CommandRequest, NewCall | Outcome] = {}
+        for queued, verdict in verdicts.items():
+            known = known_result(verdict)
+            queued.is_replay = known is not None
+            run = partial(self._call, unit, queued)
+            call = HandlerCall(name_of(self.function), run, self._options.timeout_seconds, queued.context)
+            plans[queued] = known or NewCall(call)
+        return plans
+
+    async def _call(self, unit: UnitOfWork, queued: _CommandRequest) -> StoredResult:
+        result = await self.function(Transaction(unit, queued.key, self.name), queued.request)
+        return encode_result(name_of(self.function), result, self._result_codec)
+
+
+def key_transaction_id(key: str) -> str:
+    """Return the transaction id under which a client's idempotency key is recorded."""
+    return f"key:{key}"
+
+
+def key_claim_request(key: str, operation: str, payload: bytes) -> BarrierClaimRequest:
+    """Build the claim of a client's idempotency key. Each operation has its own keys."""
+    return build_claim_request(BarrierKey(key_transaction_id(key), operation, Operation.DO), payload)
+
+
+async def bind_key(context: ServiceContext, key: str, operation: str, payload: bytes) -> None:
+    """Record which request an idempotency key belongs to, for a request that its transaction id makes idempotent.
+
+    Raises:
+        IdempotencyKeyReusedError: If the key is already bound to a different request.
+    """
+    claim = key_claim_request(key, operation, payload)
+    async with context.database.transaction() as connection:
+        barrier = context.safeguards.barrier(connection)
+        (verdict,) = await barrier.claim([BarrierClaimRequest(claim.key, claim.fingerprint, NO_EFFECT.encode())])
+    if isinstance(verdict, KeyReusedVerdict):
+        raise key_reused_error()
+
+
+def _result_codec(handler: Callable[..., Any]) -> Codec[Any]:
+    result_type = get_type_hints(handler).get("return")
+    if not isinstance(result_type, type):
+        raise TypeError(
+            f"{name_of(handler)} needs a return annotation, by which its result is stored for retries:"
+            " None, or one Pydantic model, dataclass or protobuf message"
+        )
+    return codec_for(result_type)
