@@ -48,6 +48,10 @@ class FaultProxy:
     async def cut(self) -> None:
         server, self._server = self._server, None
         if server is not None:
+            # asyncio leaks a connection that it has accepted just before its server closes, so stop accepting first.
+            for listener in server.sockets:
+                asyncio.get_running_loop().remove_reader(listener.fileno())
+            await asyncio.sleep(0)
             server.close()
         await self.reset()
 
