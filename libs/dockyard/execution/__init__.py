@@ -1,0 +1,1 @@
+"""The private package that checks and runs the handlers of an application."""

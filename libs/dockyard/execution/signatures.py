@@ -1,0 +1,87 @@
+"""Checks of an application's function where it is declared, so that a mistake does not wait for the first call."""
+
+import inspect
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+
+def check_handler(function: Callable[..., Any], *parameter_names: str) -> None:
+    """Check that the framework can await `function` with one positional argument for each name.
+
+    The function's own parameters may have other names.
+
+    Raises:
+        TypeError: If it is not async, takes other arguments, or takes its `Transaction` in another position than `tx`.
+    """
+    name = name_of(function)
+    remedy = f"declare it as `async def {name}({', '.join(parameter_names)})`"
+    if not _is_async(function):
+        is_generator = any(map(inspect.isasyncgenfunction, _layers_of(function)))
+        problem = "must not contain `yield`" if is_generator else "is not async"
+        raise TypeError(f"the handler {name} {problem}; {remedy}")
+    _check_parameters(function, parameter_names, remedy)
+
+
+def check_plain_function(function: Callable[..., Any], *parameter_names: str) -> None:
+    """Check that the framework can call `function`, without awaiting it, with one positional argument for each name.
+
+    Raises:
+        TypeError: If it is async, or takes other arguments.
+    """
+    name, parameters = name_of(function), ", ".join(parameter_names)
+    remedy = f"pass a plain function such as `lambda {parameters}: ...`"
+    if not callable(function):
+        raise TypeError(f"a value of type {name} is not a function; {remedy}")
+    if _is_async(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(f"the function {name} must not be async; {remedy}")
+    _check_parameters(function, parameter_names, remedy)
+
+
+def name_of(function: Callable[..., Any]) -> str:
+    """Return the name of a function, of the function inside a `partial`, or of the class of a callable object."""
+    while isinstance(function, partial):
+        function = function.func
+    return getattr(function, "__name__", type(function).__name__)
+
+
+def _is_async(function: Callable[..., Any]) -> bool:
+    return any(map(inspect.iscoroutinefunction, _layers_of(function)))
+
+
+def _layers_of(function: Callable[..., Any]) -> Iterator[Callable[..., Any]]:
+    """Yield a callable, and then each callable that it passes its calls on to."""
+    yield function
+    if isinstance(function, partial):
+        yield from _layers_of(function.func)
+    elif wrapped := getattr(function, "__wrapped__", None):
+        yield from _layers_of(wrapped)
+    elif callable(function):
+        yield type(function).__call__
+
+
+def _check_parameters(function: Callable[..., Any], parameter_names: tuple[str, ...], remedy: str) -> None:
+    name, signature = name_of(function), _signature_of(function)
+    try:
+        arguments = signature.bind(*parameter_names).arguments
+    except TypeError as error:
+        raise TypeError(f"{name} cannot be called with ({', '.join(parameter_names)}): {error}; {remedy}") from None
+    annotations = {argument: signature.parameters[parameter].annotation for parameter, argument in arguments.items()}
+    tx_annotation = annotations.get("tx", inspect.Parameter.empty)
+    if tx_annotation is inspect.Parameter.empty or _is_transaction(tx_annotation):
+        return
+    if any(map(_is_transaction, annotations.values())):
+        raise TypeError(f"the parameters of {name} are in the wrong order; {remedy}")
+
+
+def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """Return the signature of a decorator's wrapper, or that of the wrapped function if the wrapper takes `*args`."""
+    own = inspect.signature(function, follow_wrapped=False)
+    passes_on = any(parameter.kind is parameter.VAR_POSITIONAL for parameter in own.parameters.values())
+    return inspect.signature(function) if passes_on else own
+
+
+def _is_transaction(annotation: object) -> bool:
+    """Compare by name, because an annotation may be a string that cannot be evaluated yet."""
+    name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
+    return name.rpartition(".")[2] == "Transaction"
