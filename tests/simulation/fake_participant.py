@@ -17,20 +17,20 @@ from dockyard.participant.barrier import (
     FirstAttemptVerdict,
     Operation,
 )
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import SagaCall
 from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.barrier import MemoryBarrier
 from tests.fakes.manual_clock import ManualClock
 
 DeliverCommandCallback = Callable[[], Awaitable[Any]]
 # A function that carries a command to the participant. It may call `deliver` immediately, later, twice or never.
-SimulatedNetwork = Callable[[SagaCommand, CommandContext, DeliverCommandCallback], Awaitable[Any]]
+SimulatedNetwork = Callable[[SagaCall, CommandContext, DeliverCommandCallback], Awaitable[Any]]
 
 EMPTY_RESULT = b'"nothing"'
 REJECTED = b'"rejected"'
 
 
-async def reliable_network(_: SagaCommand, __: CommandContext, deliver: DeliverCommandCallback) -> Any:
+async def reliable_network(_: SagaCall, __: CommandContext, deliver: DeliverCommandCallback) -> Any:
     return await deliver()
 
 
@@ -51,7 +51,7 @@ class FakeParticipant:
         self._rejected_steps = rejected_steps
         self._barrier = MemoryBarrier()
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCall, context: CommandContext) -> Any:
         self.calls.append(f"{context.saga_id} {context.step}.{context.operation}")
         self.contexts.append(context)
         return await self._network(command, context, lambda: self._deliver(context))

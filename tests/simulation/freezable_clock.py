@@ -4,7 +4,7 @@ import asyncio
 from datetime import datetime
 from typing import Any
 
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import SagaCall
 from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import FakeParticipant
@@ -52,7 +52,7 @@ class FreezableParticipantClient:
         self._shop = shop
         self._process = process
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCall, context: CommandContext) -> Any:
         await self._process.wait_until_running()
         try:
             return await self._shop.execute(command, context)

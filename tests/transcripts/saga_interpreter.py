@@ -21,12 +21,10 @@ Outputs:
     == ENTRY              A log entry is written durably before the saga continues.
 """
 
-from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
 
 from dockyard.saga import timeline
-from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaCommand, SagaPlan, Step, StepKind
+from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaPlan, Step, StepKind
 from dockyard.saga.log import LogRecord
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -52,13 +50,14 @@ from dockyard.saga.state_machine import (
     next_actions,
     skippable_steps,
 )
+from tests.unit.saga.step_builders import command, step
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 
 
 class SagaTranscriptInterpreter:
     def __init__(self) -> None:
-        self._saga = SagaPlan("none", (Step("none", _command, _command),))
+        self._saga = SagaPlan("none", (step("none"),))
         self._log: list[AnyLogEntry] = []
         self._saved = 0
         self._pending: dict[str, RunStepInstruction | UndoStepInstruction] = {}
@@ -137,21 +136,17 @@ def _parse_step(line: str) -> Step:
     name, *words = line.split()
     options = dict(word.split("=") for word in words if "=" in word)
     kind = next((StepKind(word) for word in words if word in set(StepKind)), StepKind.COMPENSATABLE)
-    undo = NOTHING_TO_UNDO if "nothing-to-undo" in words else _command
+    undo = NOTHING_TO_UNDO if "nothing-to-undo" in words else command(f"undo-{name}")
     retry = RetryPolicy(attempts_max=int(options.get("attempts", 2)))
     return Step(
         name,
-        _command,
+        command(name),
         undo if kind is StepKind.COMPENSATABLE else None,
         kind,
         retry=retry,
         undo_retry=retry,
         group=options.get("group", ""),
     )
-
-
-def _command(_id: str, _: Any, __: Mapping[str, Any]) -> SagaCommand:
-    return SagaCommand("shop", "command", "t1")
 
 
 def _to_entry(action: RunStepInstruction | UndoStepInstruction, response: list[str]) -> AnyLogEntry:

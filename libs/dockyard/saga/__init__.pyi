@@ -10,6 +10,8 @@ from .admin.types import TransactionQuery as TransactionQuery
 from .admin.types import TransactionSource as TransactionSource
 from .admin.types import TransactionStatus as TransactionStatus
 from .admin.types import TransactionSummary as TransactionSummary
+from .builder import ExternalStep as ExternalStep
+from .builder import LocalStep as LocalStep
 from .builder import Saga as Saga
 from .coordinator import Coordinator as Coordinator
 from .definition import InvalidSagaDefinitionError as InvalidSagaDefinitionError
@@ -18,5 +20,3 @@ from .run import Failure as Failure
 from .run import SagaRun as SagaRun
 from .run import SagaStatus as SagaStatus
 from .run import SagaStep as SagaStep
-from .steps import ExternalStep as ExternalStep
-from .steps import LocalStep as LocalStep

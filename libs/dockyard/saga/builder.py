@@ -2,39 +2,101 @@
 
 import copy
 import dataclasses
+import inspect
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Generic, Self, TypeVar, get_args, get_origin
+from dataclasses import replace
+from functools import partial
+from types import NoneType
+from typing import Any, Generic, Self, TypeVar, get_args, get_origin, get_type_hints, overload
 
 import msgspec
 import pydantic
 from google.protobuf.message import Message
 
 from dockyard.core.execution_mode import ExecutionMode
+from dockyard.execution.signatures import check_handler, check_plain_function, name_of
 from dockyard.participant.action import Action
+from dockyard.participant.barrier import Operation
 from dockyard.payloads import Codec
 from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, compile_saga
-from dockyard.saga.definition import InvalidSagaDefinitionError, RetryPolicy, StepKind
+from dockyard.saga.definition import (
+    DURATION_SECONDS_MAX,
+    NOTHING_TO_UNDO,
+    TIMEOUT_SECONDS,
+    Decision,
+    ExternalCall,
+    InvalidSagaDefinitionError,
+    LocalCall,
+    RemoteCall,
+    RetryPolicy,
+    Step,
+    StepKind,
+    is_valid_timeout,
+)
 from dockyard.saga.run import SagaRun, SagaStep
-from dockyard.saga.steps import ActionStep, DeclaredStep, ExternalStep, LocalStep, StepOptions, UndoStep
 from dockyard.transaction import Transaction
 
 InputT = TypeVar("InputT")
 RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
-StepT = TypeVar("StepT", bound=DeclaredStep[Any])
 
 LocalFunction = Callable[[Transaction, SagaRun[InputT]], Awaitable[ResultT]]
+LocalCompensation = Callable[[Transaction, SagaRun[InputT], ResultT], Awaitable[None]]
+ExternalFunction = Callable[[SagaRun[InputT]], Awaitable[ResultT]]
+PrefetchFunction = Callable[[Transaction, Sequence[SagaRun[InputT]]], Awaitable[ResultT]]
+LocalDecorator = Callable[[LocalFunction[InputT, None]], LocalFunction[InputT, None]]
 
 # Before the pivot, compensating is cheap and other transactions may be waiting for the same resources. The attempts
 # last about 20 seconds if a participant is down, and 100 if each one times out.
 SHORT_RETRY = RetryPolicy(attempts_max=14, first_delay_seconds=0.1, delay_seconds_max=2.0)
 # For steps that must succeed. A reachable participant may fail for more than a minute before the saga is parked.
 LONG_RETRY = RetryPolicy(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)
-TIMEOUT_SECONDS = 5.0
 # Each two-phase commit holds locks while it waits for others, so more of them at once only block each other
 # (thrashing: Gray and Reuter, "Transaction Processing", 1993).
 TWO_PHASE_CONCURRENCY_MAX = 12
+
+
+class LocalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
+    """A saga step that runs in a transaction of the coordinator's own database. See `Saga.local`."""
+
+    def __init__(self, declaration: Declaration, step: Step, function: LocalFunction[InputT, ResultT]) -> None:
+        super().__init__(step.name, step.result_codec)
+        self._declaration = declaration
+        self._function = function
+
+    async def __call__(self, tx: Transaction, run: SagaRun[InputT]) -> ResultT:
+        """Call the step's function directly, as a unit test does."""
+        return await self._function(tx, run)
+
+    def compensate(self, function: LocalCompensation[InputT, ResultT]) -> LocalCompensation[InputT, ResultT]:
+        """Declare the compensation `(tx, run, result)`. It takes effect once, and only if the step has committed."""
+        check_handler(function, "tx", "run", "result")
+
+        async def handler(tx: Transaction, run: SagaRun[InputT], result: Any) -> None:
+            await function(tx, run, self.result_codec.from_json(result))
+
+        self._declaration.add_compensation(self.name, LocalCall(self.name, handler, name_of(function), Operation.UNDO))
+        return function
+
+
+class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
+    """A saga step that calls an outside system, without a database transaction. See `Saga.external`."""
+
+    def __init__(self, declaration: Declaration, step: Step, function: ExternalFunction[InputT, ResultT]) -> None:
+        super().__init__(step.name, step.result_codec)
+        self._declaration = declaration
+        self._function = function
+
+    async def __call__(self, run: SagaRun[InputT]) -> ResultT:
+        """Call the step's function directly, as a unit test does."""
+        return await self._function(run)
+
+    def compensate(self, function: ExternalFunction[InputT, None]) -> ExternalFunction[InputT, None]:
+        """Declare the compensation `(run)`. It may run more than once, and also if the step never took effect."""
+        check_handler(function, "run")
+        self._declaration.add_compensation(self.name, ExternalCall(function))
+        return function
 
 
 class Saga(Generic[InputT]):
@@ -68,8 +130,11 @@ class Saga(Generic[InputT]):
             beyond the retry limit. It does not apply to the TCC and two-phase variants, which hold resources.
         concurrency_max: The number of instances that run at once in one process. Unlimited by default.
         first_step: The name under which the saga's start and its `on_failure` function appear in logs and traces.
+        group_commit: Let the local steps, pivots and `on_failure` functions of many sagas share database transactions.
+            See `Service.action` for what a group shares.
 
     Raises:
+        TypeError: From any method that takes a function, if the function cannot be called as the method describes.
         InvalidSagaDefinitionError: From any method, or from `Service.coordinator`, if the declaration is invalid.
     """
 
@@ -85,8 +150,11 @@ class Saga(Generic[InputT]):
         outage_wait_seconds: float = 0.0,
         concurrency_max: int | None = None,
         first_step: str = "start",
+        group_commit: bool = False,
     ) -> None:
-        self._declaration = Declaration(Codec(input), tuple(sensitive), first_step, retry, completion_retry)
+        self._declaration = Declaration(
+            Codec(input), tuple(sensitive), first_step, retry, completion_retry, group_commit
+        )
         self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, concurrency_max, outage_wait_seconds)
         fields = _stored_field_names(input)
         if unknown := [field for field in sensitive if field not in fields]:
@@ -120,15 +188,23 @@ class Saga(Generic[InputT]):
 
         Args:
             action: The action's contract. The participant's address must be in the settings' `peers`.
-            request: Builds the request. It runs for every attempt and must always return the same value.
+            request: A plain function `(run)` that builds the request. It runs for every attempt and must always return
+                the same value. If it returns another type, or raises anything but `RejectedError`, the step is rejected
+                with the code `request-failed`.
             name: Defaults to the action's name. Set it if the saga calls the same action twice.
             pivot: Make this step the pivot. The saga can be aborted only until this step is about to be sent.
             compensate: Pass False if the action has no effect to reverse, such as a check.
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt.
         """
-        options = self._options(retry, timeout_seconds, pivot=pivot, compensate=compensate)
-        return self._add(ActionStep(action, request, name, options))
+        check_plain_function(request, "run")
+        key, kind = name or action.name, self._next_kind(pivot=pivot)
+        call = RemoteCall(action, key, build_request=request, timeout_seconds=timeout_seconds)
+        step = Step(key, call, kind=kind, result_codec=action.result_codec)
+        if compensate and kind is StepKind.COMPENSATABLE:
+            undo = RemoteCall(action, key, Operation.UNDO, timeout_seconds=timeout_seconds)
+            step = replace(step, do=replace(call, needs_compensation=True), undo=undo, resource=name or action.resource)
+        return self._add(step, retry, compensate=compensate)
 
     def undo(
         self,
@@ -153,10 +229,11 @@ class Saga(Generic[InputT]):
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt.
         """
-        options, key = self._options(retry, timeout_seconds, pivot=pivot), step or action.name
-        if options.kind is StepKind.COMPENSATABLE:
+        key, kind = step or action.name, self._next_kind(pivot=pivot)
+        if kind is StepKind.COMPENSATABLE:
             raise self._error(f"undoing {key} cannot be reversed: pass `pivot=True`, or move it after the pivot")
-        self._add(UndoStep(action, key, name or f"undo-{key}", options))
+        call = RemoteCall(action, key, Operation.UNDO, timeout_seconds=timeout_seconds)
+        self._add(Step(name or f"undo-{key}", call, kind=kind), retry)
 
     def local(
         self,
@@ -164,22 +241,27 @@ class Saga(Generic[InputT]):
         name: str = "",
         compensate: bool = True,
         retry: RetryPolicy | None = None,
-        timeout_seconds: float = TIMEOUT_SECONDS,
+        timeout_seconds: float | None = None,
     ) -> Callable[[LocalFunction[InputT, ResultT]], LocalStep[InputT, ResultT]]:
         """Return a decorator that adds a step `(tx, run) -> result` in the coordinator's own database.
 
         The step takes effect exactly once, because its writes commit with an idempotency record. Its return annotation
-        is the type of its result. Before the pivot, declare its compensation with `@step.compensate`. The local steps
-        of a replica run one at a time, so use `external` for slow work.
+        is the type of its result. Before the pivot, declare its compensation with `@step.compensate`. It must call no
+        other service: use `external` for that.
 
         Args:
             name: Defaults to the function's name, with hyphens for underscores.
             compensate: Pass False if the step has no effect to reverse.
             retry: Replaces the saga's retry policy for this step.
-            timeout_seconds: The timeout of each attempt.
+            timeout_seconds: The timeout of each attempt, and of the compensation. Defaults to the setting
+                `HANDLER_TIMEOUT_SECONDS`.
         """
-        options = self._options(retry, timeout_seconds, compensate=compensate)
-        return lambda function: self._add(LocalStep(function, name, options))
+
+        def declare(function: LocalFunction[InputT, ResultT]) -> LocalStep[InputT, ResultT]:
+            step = _local_step(function, name, self._next_kind(pivot=False), timeout_seconds)
+            return LocalStep(self._declaration, self._add(step, retry, compensate=compensate), function)
+
+        return declare
 
     def external(
         self,
@@ -189,7 +271,7 @@ class Saga(Generic[InputT]):
         compensate: bool = True,
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
-    ) -> Callable[[Callable[[SagaRun[InputT]], Awaitable[ResultT]]], ExternalStep[InputT, ResultT]]:
+    ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]:
         """Return a decorator that adds a step `(run) -> result` that calls an outside system, without a transaction.
 
         The step runs at least once: results are logged lazily, so after a crash any completed step may run again, even
@@ -206,22 +288,43 @@ class Saga(Generic[InputT]):
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt.
         """
-        options = self._options(retry, timeout_seconds, pivot=pivot, compensate=compensate)
-        return lambda function: self._add(ExternalStep(function, name, options))
 
-    def pivot(self, function: LocalFunction[InputT, None]) -> None:
+        def declare(function: ExternalFunction[InputT, ResultT]) -> ExternalStep[InputT, ResultT]:
+            step = _external_step(function, name, self._next_kind(pivot=pivot), timeout_seconds)
+            return ExternalStep(self._declaration, self._add(step, retry, compensate=compensate), function)
+
+        return declare
+
+    @overload
+    def pivot(self, function: LocalFunction[InputT, None]) -> LocalFunction[InputT, None]: ...
+    @overload
+    def pivot(
+        self, *, retry: RetryPolicy | None = None, timeout_seconds: float | None = None
+    ) -> LocalDecorator[InputT]: ...
+    def pivot(
+        self,
+        function: LocalFunction[InputT, None] | None = None,
+        *,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float | None = None,
+    ) -> LocalFunction[InputT, None] | LocalDecorator[InputT]:
         """Add a local step `(tx, run)` as the pivot. Its writes commit together with the decision to complete.
 
-        It does not run if the saga was aborted first. It may raise `RejectedError` to make the saga compensate. The
-        step has the function's name, with hyphens for underscores.
+        It does not run if the saga was aborted first. It may raise `RejectedError` to make the saga compensate, and
+        must call no other service. The step has the function's name, with hyphens for underscores.
 
-        Keep it to a few queries, and call no other service. It runs in the transaction that writes the saga log, so all
-        sagas of this replica wait for it before their next log write. It is cancelled after 5 seconds, and retried.
+        Args:
+            function: The decorated function, if the decorator is used without options.
+            retry: Replaces the saga's `completion_retry` for this step.
+            timeout_seconds: The timeout of each attempt. Defaults to the setting `HANDLER_TIMEOUT_SECONDS`.
         """
-        step = LocalStep(function, "", self._options(None, TIMEOUT_SECONDS, pivot=True))
-        if step.result_codec.type is not type(None):
+        if function is None:
+            return partial(self.pivot, retry=retry, timeout_seconds=timeout_seconds)
+        step = _local_step(function, "", self._next_kind(pivot=True), timeout_seconds)
+        if step.result_codec.type is not NoneType:
             raise self._error(f"the pivot {step.name} must return None")
-        self._add(step)
+        self._add(step, retry)
+        return function
 
     @contextmanager
     def parallel(self) -> Iterator[None]:
@@ -234,31 +337,62 @@ class Saga(Generic[InputT]):
         finally:
             self._declaration.open_group = ""
 
-    def on_failure(self, function: LocalFunction[InputT, None]) -> None:
+    @overload
+    def on_failure(self, function: LocalFunction[InputT, None]) -> LocalFunction[InputT, None]: ...
+    @overload
+    def on_failure(self, *, timeout_seconds: float | None = None) -> LocalDecorator[InputT]: ...
+    def on_failure(
+        self, function: LocalFunction[InputT, None] | None = None, *, timeout_seconds: float | None = None
+    ) -> LocalFunction[InputT, None] | LocalDecorator[InputT]:
         """Declare a local function `(tx, run)` that takes effect once, after all compensations of a failed saga.
 
-        Use it to close the record for which the saga was started. `run.failure` is the reason. Keep it short: like
-        a `pivot`, it delays the log writes of this replica's other sagas.
+        Use it to close the record for which the saga was started. `run.failure` is the reason. `timeout_seconds` limits
+        each attempt, and defaults to the setting `HANDLER_TIMEOUT_SECONDS`.
         """
-        self._check_new_hook("on_failure", self._declaration.on_failure)
-        self._declaration.on_failure = function
+        if function is None:
+            return partial(self.on_failure, timeout_seconds=timeout_seconds)
+        check_handler(function, "tx", "run")
+        self._check_new_hook("on_failure", self._declaration.on_failure, timeout_seconds)
+        self._declaration.on_failure = LocalCall(
+            self._declaration.first_step,
+            lambda tx, run, _: function(tx, run),
+            name_of(function),
+            # This makes a later `Coordinator.abort` skip `on_abort`, which must not follow `on_failure`.
+            decision=Decision.ABORT,
+            timeout_seconds=timeout_seconds,
+        )
+        return function
 
-    def on_abort(self, function: LocalFunction[InputT, None]) -> None:
+    @overload
+    def on_abort(self, function: LocalFunction[InputT, None]) -> LocalFunction[InputT, None]: ...
+    @overload
+    def on_abort(self, *, timeout_seconds: float | None = None) -> LocalDecorator[InputT]: ...
+    def on_abort(
+        self, function: LocalFunction[InputT, None] | None = None, *, timeout_seconds: float | None = None
+    ) -> LocalFunction[InputT, None] | LocalDecorator[InputT]:
         """Declare a function `(tx, run)` that runs in the transaction that aborts the saga, before it compensates.
 
         A saga is aborted by `Coordinator.abort`, by an operator, or when a participant's hold expires. `run.failure` is
-        the reason. The run has no step results.
+        the reason. The run has no step results. `timeout_seconds` defaults to the setting `HANDLER_TIMEOUT_SECONDS`.
         """
-        self._check_new_hook("on_abort", self._declaration.on_abort)
+        if function is None:
+            return partial(self.on_abort, timeout_seconds=timeout_seconds)
+        check_handler(function, "tx", "run")
+        self._check_new_hook("on_abort", self._declaration.on_abort, timeout_seconds)
         self._declaration.on_abort = function
+        self._declaration.on_abort_timeout_seconds = timeout_seconds
+        return function
 
-    def prefetch(self, function: Callable[[Transaction, Sequence[SagaRun[InputT]]], Awaitable[object]]) -> None:
-        """Declare a function `(tx, runs)` that loads, with one query, what a batch of local steps will read.
+    def prefetch(self, function: PrefetchFunction[InputT, ResultT]) -> PrefetchFunction[InputT, ResultT]:
+        """Declare a function `(tx, runs)` that loads, with one query, the rows that the local functions will read.
 
-        This is an optimisation. Return the loaded rows, so that the session keeps them.
+        It runs before each local step, pivot, compensation and `on_failure` function, with the runs of its group: one
+        run, unless the saga has `group_commit`. It must only load rows. Return them, so that the session keeps them.
         """
+        check_handler(function, "tx", "runs")
         self._check_new_hook("prefetch", self._declaration.prefetch)
         self._declaration.prefetch = function
+        return function
 
     def as_tcc(self, *, parallel: bool = False) -> Self:
         """Return the same transaction as try-confirm-cancel (TCC), named `<name>-tcc`.
@@ -295,8 +429,8 @@ class Saga(Generic[InputT]):
         """
         codec = self._declaration.input_codec
         run = SagaRun(codec, self._variant.mode, transaction_id, codec.to_json(saga_input), {})
-        steps = (step for step in self._declaration.steps if isinstance(step, ActionStep))
-        return [(step.action, step.build_request(run)) for step in steps]
+        calls = (step.do for step in self._declaration.steps.values() if isinstance(step.do, RemoteCall))
+        return [(call.action, call.build_request(run)) for call in calls if call.build_request]
 
     def compile(self) -> CompiledSaga:
         """Check the declaration and build its plan. `Service.coordinator` calls this, and no step can follow it."""
@@ -309,34 +443,85 @@ class Saga(Generic[InputT]):
         derived._variant = variant
         return derived
 
-    def _options(
-        self, retry: RetryPolicy | None, timeout_seconds: float, *, pivot: bool = False, compensate: bool = True
-    ) -> StepOptions:
-        earlier_pivot = next((step for step in self._declaration.steps if step.options.kind is StepKind.PIVOT), None)
+    def _next_kind(self, *, pivot: bool) -> StepKind:
+        earlier_pivot = next((step for step in self._declaration.steps.values() if step.kind is StepKind.PIVOT), None)
         if pivot and earlier_pivot:
             raise self._error(f"there can be only one pivot, and it is {earlier_pivot.name}")
         if pivot and self._declaration.open_group:
             raise self._error("the pivot cannot be in a parallel block")
-        kind = StepKind.PIVOT if pivot else StepKind.RETRIABLE if earlier_pivot else StepKind.COMPENSATABLE
-        needs_compensation = compensate and kind is StepKind.COMPENSATABLE
-        return StepOptions(kind, self._declaration.open_group, retry, timeout_seconds, needs_compensation)
+        return StepKind.PIVOT if pivot else StepKind.RETRIABLE if earlier_pivot else StepKind.COMPENSATABLE
 
-    def _add(self, step: StepT) -> StepT:
-        if self._declaration.is_compiled:
+    def _add(self, step: Step, retry: RetryPolicy | None, *, compensate: bool = True) -> Step:
+        """Append a step, with the open parallel group and the retry policies that apply at its position."""
+        declaration, is_before_pivot = self._declaration, step.kind is StepKind.COMPENSATABLE
+        if declaration.is_compiled:
             raise self._error(f"declare the step {step.name} before `service.coordinator`")
-        if step.name in {self._declaration.first_step, *(other.name for other in self._declaration.steps)}:
+        if step.name == declaration.first_step or step.name in declaration.steps:
             raise self._error(f"two steps are named {step.name}; pass another `name`")
-        self._declaration.steps.append(step)
-        return step
+        declaration.steps[step.name] = replace(
+            step,
+            undo=NOTHING_TO_UNDO if is_before_pivot and not compensate else step.undo,
+            retry=retry or (declaration.retry if is_before_pivot else declaration.completion_retry),
+            undo_retry=declaration.completion_retry,
+            group=declaration.open_group,
+        )
+        return declaration.steps[step.name]
 
-    def _check_new_hook(self, name: str, existing: object) -> None:
+    def _check_new_hook(self, name: str, existing: object, timeout_seconds: float | None = None) -> None:
         if self._declaration.is_compiled:
             raise self._error(f"declare {name} before `service.coordinator`")
         if existing is not None:
             raise self._error(f"{name} is already declared")
+        if not is_valid_timeout(timeout_seconds):
+            raise self._error(f"{name}: timeout_seconds must be above 0 and at most {DURATION_SECONDS_MAX:g}")
 
     def _error(self, problem: str) -> InvalidSagaDefinitionError:
         return InvalidSagaDefinitionError(f"saga {self.name}: {problem}")
+
+
+def _local_step(function: LocalFunction[Any, Any], name: str, kind: StepKind, timeout_seconds: float | None) -> Step:
+    check_handler(function, "tx", "run")
+    codec = _result_codec_of(function)
+
+    async def handler(tx: Transaction, run: SagaRun[Any], _: None) -> Any:
+        return codec.to_json(await function(tx, run))
+
+    call = LocalCall(
+        name or _step_name_of(function),
+        handler,
+        name_of(function),
+        decision=Decision.COMMIT if kind is StepKind.PIVOT else Decision.OPEN,
+        timeout_seconds=timeout_seconds,
+        must_succeed=kind is StepKind.RETRIABLE,
+    )
+    return Step(call.key, call, kind=kind, result_codec=codec)
+
+
+def _external_step(function: ExternalFunction[Any, Any], name: str, kind: StepKind, timeout_seconds: float) -> Step:
+    check_handler(function, "run")
+    codec = _result_codec_of(function)
+
+    async def handler(run: SagaRun[Any]) -> Any:
+        return codec.to_json(await function(run))
+
+    return Step(name or _step_name_of(function), ExternalCall(handler, timeout_seconds), kind=kind, result_codec=codec)
+
+
+def _step_name_of(function: Callable[..., Any]) -> str:
+    """Return the default name of a function's step: `confirm_trip` becomes `confirm-trip`."""
+    return name_of(function).replace("_", "-")
+
+
+def _result_codec_of(function: Callable[..., Any]) -> Codec[Any]:
+    while isinstance(function, partial):
+        function = function.func
+    annotated = function if inspect.isroutine(inspect.unwrap(function)) else type(function).__call__
+    try:
+        return Codec(get_type_hints(annotated).get("return"))
+    except TypeError as error:
+        raise InvalidSagaDefinitionError(
+            f"{name_of(function)} must return None, a Pydantic model, a dataclass or a protobuf message"
+        ) from error
 
 
 def _is_masked(annotation: Any) -> bool:

@@ -7,17 +7,26 @@ the confirms or commits are retriable steps. See docs/coordination.md.
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import partial
 from types import NoneType
 from typing import Any
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.participant.barrier import Operation
 from dockyard.payloads import Codec
-from dockyard.saga.calls import Decision, LocalCall, Prefetch, RemoteCall, RunFactory
-from dockyard.saga.definition import NOTHING_TO_UNDO, InvalidSagaDefinitionError, RetryPolicy, SagaPlan, Step, StepKind
+from dockyard.saga.definition import (
+    NOTHING_TO_UNDO,
+    PHASE_PREFIXES,
+    Decision,
+    InvalidSagaDefinitionError,
+    LocalCall,
+    Prefetch,
+    RemoteCall,
+    RetryPolicy,
+    SagaPlan,
+    Step,
+    StepKind,
+)
 from dockyard.saga.run import SagaRun
-from dockyard.saga.steps import PHASE_PREFIXES, ActionStep, DeclaredStep
 from dockyard.transaction import Transaction
 
 Hook = Callable[[Transaction, SagaRun[Any]], Awaitable[None]]
@@ -41,12 +50,28 @@ class Declaration:
     first_step: str
     retry: RetryPolicy
     completion_retry: RetryPolicy
-    steps: list[DeclaredStep[Any]] = field(default_factory=list)
-    on_failure: Hook | None = None
+    group_commit: bool
+    steps: dict[str, Step] = field(default_factory=dict)
+    on_failure: LocalCall | None = None
     on_abort: Hook | None = None
+    on_abort_timeout_seconds: float | None = None
     prefetch: Prefetch | None = None
     open_group: str = ""
     is_compiled: bool = False
+
+    def add_compensation(self, name: str, call: Any) -> None:
+        """Give a step its compensation, with the timeout of its action. Raises `InvalidSagaDefinitionError`."""
+        step = self.steps[name]
+        if self.is_compiled:
+            raise InvalidSagaDefinitionError(f"declare the compensation of {name} before `service.coordinator`")
+        if step.compensation is not None:
+            raise InvalidSagaDefinitionError(f"step {name} already has a compensation")
+        if step.kind is not StepKind.COMPENSATABLE or step.undo is NOTHING_TO_UNDO:
+            raise InvalidSagaDefinitionError(
+                f"the compensation of {name} would never run: the step is not before the pivot,"
+                " or has `compensate=False`"
+            )
+        self.steps[name] = replace(step, undo=replace(call, timeout_seconds=step.do.timeout_seconds))
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +91,12 @@ class CompiledSaga:
     """A saga's plan, with what the coordinator needs to start and abort its instances."""
 
     plan: SagaPlan
-    mode: ExecutionMode
     declaration: Declaration
-    new_run: RunFactory
+
+    @property
+    def mode(self) -> ExecutionMode:
+        """Whether this is a saga, TCC or two-phase commit."""
+        return self.plan.mode
 
     @property
     def is_abortable(self) -> bool:
@@ -82,10 +110,10 @@ class CompiledSaga:
 
     def check_decodable(self, stored_input: Any, results: Mapping[str, Any]) -> None:
         """Raise `InvalidRequestError` unless a saga's stored input and results match their declared types."""
-        self.declaration.input_codec.from_json(stored_input)
-        for step in self.declaration.steps:
-            if step.result_codec.type is not NoneType and (name := step.name_in(self.mode)) in results:
-                step.result_codec.from_json(results[name])
+        self.plan.input_codec.from_json(stored_input)
+        for step in self.plan.steps:
+            if step.result_codec.type is not NoneType and step.name in results:
+                step.result_codec.from_json(results[step.name])
 
 
 def compile_saga(declaration: Declaration, variant: Variant) -> CompiledSaga:
@@ -97,109 +125,81 @@ def compile_saga(declaration: Declaration, variant: Variant) -> CompiledSaga:
     if not declaration.steps:
         raise InvalidSagaDefinitionError(f"saga {variant.name} has no steps; declare them before `service.coordinator`")
     declaration.is_compiled = True
-    for step in declaration.steps:
-        step.is_compiled = True
-    new_run = partial(SagaRun, declaration.input_codec, variant.mode)
-    steps = tuple(_Compiler(declaration, variant, new_run).build_steps())
-    plan = SagaPlan(variant.name, steps, variant.version, variant.concurrency_max, variant.outage_wait_seconds)
-    return CompiledSaga(plan, variant.mode, declaration, new_run)
+    plan = SagaPlan(
+        variant.name,
+        tuple(_with_local_options(step, declaration) for step in _arrange_steps(declaration, variant)),
+        variant.version,
+        variant.concurrency_max,
+        variant.outage_wait_seconds,
+        variant.mode,
+        declaration.input_codec,
+    )
+    return CompiledSaga(plan, declaration)
 
 
-@dataclass(frozen=True, slots=True)
-class _Compiler:
-    declaration: Declaration
-    variant: Variant
-    new_run: RunFactory
-
-    def build_steps(self) -> Iterator[Step]:
-        before, pivots, after = ([s for s in self.declaration.steps if s.options.kind is kind] for kind in StepKind)
-        held = [step for step in before if isinstance(step, ActionStep) and self._is_held(step)]
-        if self.variant.mode is not ExecutionMode.IMMEDIATE and not held:
-            raise self._error("has no action before its pivot, so there is nothing to hold or prepare")
-        yield self._first_step()
-        for step in before:
-            yield self._first_phase(step) if isinstance(step, ActionStep) and step in held else self._plain_step(step)
-        yield from self._pivot_steps(pivots[0] if pivots else None, is_first=not before)
-        yield from map(self._second_phase, held)
-        yield from map(self._plain_step, after)
-
-    def _is_held(self, step: ActionStep[Any]) -> bool:
-        return self.variant.mode is not ExecutionMode.IMMEDIATE and step.options.needs_compensation
-
-    def _first_step(self) -> Step:
-        name, on_failure = self.declaration.first_step, self.declaration.on_failure
-        step = Step(name, LocalCall(self.new_run, name), NOTHING_TO_UNDO, undo_retry=self.declaration.completion_retry)
-        if on_failure is None:
-            return step
-        # Recording the abort makes a later `Coordinator.abort` skip `on_abort`, which must not follow `on_failure`.
-        undo = LocalCall(
-            self.new_run,
-            name,
-            lambda tx, run, _: on_failure(tx, run),
-            decision=Decision.ABORT,
-            prefetch=self.declaration.prefetch,
+def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]:
+    before, pivots, after = ([step for step in declaration.steps.values() if step.kind is kind] for kind in StepKind)
+    held = [step for step in before if step.resource and variant.mode is not ExecutionMode.IMMEDIATE]
+    if variant.mode is not ExecutionMode.IMMEDIATE and not held:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
         )
-        return replace(step, undo=undo)
+    name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
+    yield Step(name, LocalCall(name), on_failure, undo_retry=declaration.completion_retry)
+    yield from (_first_phase(step, variant) if step in held else step for step in before)
+    yield from _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
+    yield from (_second_phase(step, variant.mode, declaration.completion_retry) for step in held)
+    yield from after
 
-    def _plain_step(self, step: DeclaredStep[Any]) -> Step:
-        options, declaration = step.options, self.declaration
-        do, undo = step.build_calls(self.new_run, declaration.prefetch)
-        if options.needs_compensation and undo is None:
-            raise self._error(
-                f"cannot compensate {step.name}: declare its `compensate` function, pass `compensate=False`,"
-                " or move it after the pivot"
-            )
-        is_compensatable = options.kind is StepKind.COMPENSATABLE
-        return Step(
-            step.name,
-            do,
-            (undo if options.needs_compensation else NOTHING_TO_UNDO) if is_compensatable else None,
-            options.kind,
-            options.retry or (declaration.retry if is_compensatable else declaration.completion_retry),
-            declaration.completion_retry,
-            options.timeout_seconds,
-            options.group,
+
+def _first_phase(step: Step, variant: Variant) -> Step:
+    assert isinstance(step.do, RemoteCall)
+    mode = variant.mode
+    tcc_group = "try" if variant.parallel_tries else step.group
+    # A hold is cancelled and a prepared transaction is rolled back, so neither needs the action's compensation.
+    call = replace(step.do, mode=mode, needs_compensation=False)
+    return replace(
+        step,
+        name=step.name_in(mode),
+        do=call,
+        undo=replace(call, operation=Operation.UNDO, build_request=None),
+        # Prepares in parallel could deadlock across databases, where PostgreSQL cannot detect it.
+        group=tcc_group if mode is ExecutionMode.RESERVE else "",
+        do_verb=PHASE_VERBS[mode][0],
+        undo_verb=PHASE_VERBS[mode][1],
+    )
+
+
+def _second_phase(step: Step, mode: ExecutionMode, retry: RetryPolicy) -> Step:
+    assert isinstance(step.undo, RemoteCall)
+    prefix = PHASE_PREFIXES[mode][1]
+    confirm = replace(step.undo, operation=Operation.CONFIRM, mode=mode)
+    return Step(f"{prefix}-{step.resource}", confirm, kind=StepKind.RETRIABLE, retry=retry, group=prefix)
+
+
+def _pivot_steps(pivot: Step | None, declaration: Declaration, variant: Variant, *, is_first: bool) -> list[Step]:
+    """Return the pivot, which records the decision to commit or follows a local step that does."""
+    mode, name = variant.mode, DECISION_STEPS[variant.mode]
+    decide = LocalCall(name, decision=Decision.COMMIT)
+    if pivot is None:
+        return [Step(name, decide, kind=StepKind.PIVOT, retry=declaration.completion_retry)]
+    if isinstance(pivot.do, LocalCall):
+        return [pivot if mode is ExecutionMode.IMMEDIATE else replace(pivot, name=name)]
+    if mode is not ExecutionMode.IMMEDIATE:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} needs a local pivot to record its decision, but {pivot.name} runs in another system"
         )
+    # An abort cannot compete with a commit in another system, so aborts are refused from the step before it.
+    return [pivot] if is_first else [Step(name, decide, NOTHING_TO_UNDO, retry=declaration.retry), pivot]
 
-    def _first_phase(self, step: ActionStep[Any]) -> Step:
-        mode = self.variant.mode
-        tcc_group = "try" if self.variant.parallel_tries else step.options.group
-        return replace(
-            self._plain_step(step),
-            name=step.name_in(mode),
-            do=step.call(self.new_run, Operation.DO, mode),
-            undo=step.call(self.new_run, Operation.UNDO, mode),
-            # Prepares in parallel could deadlock across databases, where PostgreSQL cannot detect it.
-            group=tcc_group if mode is ExecutionMode.RESERVE else "",
-            do_verb=PHASE_VERBS[mode][0],
-            undo_verb=PHASE_VERBS[mode][1],
-        )
 
-    def _second_phase(self, step: ActionStep[Any]) -> Step:
-        prefix = PHASE_PREFIXES[self.variant.mode][1]
-        return Step(
-            f"{prefix}-{step.resource}",
-            step.call(self.new_run, Operation.CONFIRM, self.variant.mode),
-            kind=StepKind.RETRIABLE,
-            retry=self.declaration.completion_retry,
-            timeout_seconds=step.options.timeout_seconds,
-            group=prefix,
-        )
+def _with_local_options(step: Step, declaration: Declaration) -> Step:
+    """Pass the options of the whole saga to a step's local calls. `prefetch` may be declared after the step."""
 
-    def _pivot_steps(self, declared: DeclaredStep[Any] | None, *, is_first: bool) -> list[Step]:
-        """Return the pivot, which records the decision to commit or follows a local step that does."""
-        mode, name = self.variant.mode, DECISION_STEPS[self.variant.mode]
-        decide = LocalCall(self.new_run, name, decision=Decision.COMMIT)
-        if declared is None:
-            return [Step(name, decide, kind=StepKind.PIVOT, retry=self.declaration.completion_retry)]
-        pivot = self._plain_step(declared)
-        if isinstance(pivot.do, LocalCall):
-            pivot = replace(pivot, do=replace(pivot.do, decision=Decision.COMMIT))
-            return [pivot if mode is ExecutionMode.IMMEDIATE else replace(pivot, name=name)]
-        if mode is not ExecutionMode.IMMEDIATE:
-            raise self._error(f"needs a local pivot to record its decision, but {pivot.name} runs in another system")
-        # An abort cannot compete with a commit in another system, so aborts are refused from the step before it.
-        return [pivot] if is_first else [Step(name, decide, NOTHING_TO_UNDO, retry=self.declaration.retry), pivot]
+    def configure(call: Any) -> Any:
+        if not isinstance(call, LocalCall):
+            return call
+        prefetch = declaration.prefetch if call.handler else None
+        return replace(call, prefetch=prefetch, group_commit=declaration.group_commit)
 
-    def _error(self, problem: str) -> InvalidSagaDefinitionError:
-        return InvalidSagaDefinitionError(f"saga {self.variant.name} {problem}")
+    return replace(step, do=configure(step.do), undo=configure(step.undo))

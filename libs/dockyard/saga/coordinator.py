@@ -18,9 +18,9 @@ from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.ids import is_sortable_id
 from dockyard.saga.admin.service import TransactionAdmin
 from dockyard.saga.admin.types import Timeline, TransactionSource
-from dockyard.saga.builder import TIMEOUT_SECONDS, Saga
+from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import InvalidSagaDefinitionError, SagaCommand
+from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteCall
 from dockyard.saga.executor import saga_failpoints
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
@@ -170,11 +170,11 @@ class Coordinator:
         runtime = self._running().runtime
         timeout_seconds += runtime.context.settings.breakpoint_seconds
         deadline = Deadline.after(timeout_seconds, runtime.context.clock.monotonic())
-        command = SagaCommand(action.participant, action.name, transaction_id, request, action=action)
-        context = CommandContext(transaction_id, action.name, Operation.DO, 1, deadline)
+        call, encoded = RemoteCall(action, action.name), action.request_codec.encode(request)
+        context = CommandContext(transaction_id, action.name, Operation.DO, 1, deadline, transaction_id, encoded)
         try:
             async with asyncio.timeout(timeout_seconds):
-                result = await runtime.participants[action.participant].execute(command, context)
+                result = await runtime.participants[action.participant].execute(call, context)
         except TimeoutError:
             raise InDoubtError(f"{action.participant} did not respond in time", code="timeout") from None
         return action.result_codec.from_json(result)

@@ -11,7 +11,7 @@ from sqlalchemy import text
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection, Row
 from dockyard.errors import NotFoundError, RejectedError
-from dockyard.saga.calls import Decision
+from dockyard.saga.definition import Decision
 from dockyard.saga.run import Failure
 
 RECORD = text(

@@ -1,25 +1,39 @@
-"""The plan that the executor runs for a saga: steps with their actions, compensations, retry policies and timeouts.
+"""The model of a saga: a plan of steps, each with the call that performs it and the call that compensates it.
 
-`dockyard.saga.compiler` builds it from a `Saga`, and it is validated when it is created. The step kinds follow
-Garcia-Molina and Salem, "Sagas", SIGMOD 1987, and Richardson, "Microservices Patterns", ch. 4. See docs/coordination.md
-and ADR 5.
+`Saga` creates the steps, `dockyard.saga.compiler` arranges them in a plan, and the executor passes their calls to the
+participants unchanged. The step kinds follow Garcia-Molina and Salem, "Sagas", SIGMOD 1987, and Richardson,
+"Microservices Patterns", ch. 4. See docs/coordination.md and ADR 5.
 """
 
-import math
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from itertools import groupby
-from typing import Any, Final, Literal
-
-import msgspec
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.participant.action import Action
 from dockyard.participant.barrier import Operation
+from dockyard.payloads import Codec
+from dockyard.saga.run import Failure, SagaRun, SagaStep
+
+if TYPE_CHECKING:
+    from dockyard.transaction import Transaction
 
 ATTEMPTS_MAX = 1000
 DURATION_SECONDS_MAX = 3600.0
+TIMEOUT_SECONDS = 5.0
+NO_PAYLOAD: Codec[Any] = Codec(None)
+
+# The participants inside the coordinator's process. No service can have these names.
+LOCAL = "(local)"
+EXTERNAL = "(external)"
+# The prefixes of the two steps into which TCC and two-phase commit split an action.
+PHASE_PREFIXES = {ExecutionMode.RESERVE: ("hold", "confirm"), ExecutionMode.PREPARE: ("prepare", "commit")}
+
+# Also takes the stored result of the action that it compensates, if any. Returns its own result as built-in types.
+LocalHandler = Callable[["Transaction", SagaRun[Any], Any], Awaitable[Any]]
+Prefetch = Callable[["Transaction", Sequence[SagaRun[Any]]], Awaitable[object]]
 
 
 class StepKind(StrEnum):
@@ -48,35 +62,82 @@ class InvalidSagaDefinitionError(ValueError):
     """Error raised when a saga is defined in a way that could leave work half done or never finish."""
 
 
-class SagaCommand(msgspec.Struct, frozen=True):
-    """A saga's request to a participating service to apply, confirm or compensate one action.
+class Decision(StrEnum):
+    """The decision in a saga's row. A committed `COMMIT` or `ABORT` never changes."""
+
+    OPEN = ""
+    COMMIT = "commit"
+    ABORT = "abort"
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteCall:
+    """A call that applies, confirms or compensates an action of another service.
 
     Attributes:
-        participant: The name of the participant that receives the command.
-        name: The name of this call, which is normally the name of the action.
-        transaction_id: Together with `name` and `operation`, the key that makes the command idempotent.
-        body: The arguments of the action. A confirm or a compensation needs none.
+        action: The contract that encodes the request and decodes the result.
+        key: Together with the transaction id and `operation`, identifies the call in the idempotency records.
         operation: Do, confirm or undo.
         mode: Determines if the action is applied at once, held (TCC) or prepared (two-phase commit).
-        action: The contract that encodes the body and decodes the result. Required for a remote participant.
+        build_request: The application's request function. A confirm or a compensation needs none.
         needs_compensation: True if the saga may have to compensate the action, so the participant must be able to.
+        timeout_seconds: The timeout of each attempt.
     """
 
-    participant: str
-    name: str
-    transaction_id: str
-    body: Any = None
+    action: Action[Any, Any]
+    key: str
     operation: Operation = Operation.DO
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
-    action: Action[Any, Any] | None = None
+    build_request: Callable[[SagaRun[Any]], Any] | None = None
     needs_compensation: bool = False
+    timeout_seconds: float = TIMEOUT_SECONDS
 
-    def __str__(self) -> str:
-        return f"{self.operation} {self.name}"
+    @property
+    def participant(self) -> str:
+        """The name of the service that receives the call."""
+        return self.action.participant
 
 
-# Builds a command from the saga's id, its input and the results of the completed steps, keyed by step name.
-CommandFactory = Callable[[str, Any, Mapping[str, Any]], SagaCommand]
+@dataclass(frozen=True, slots=True)
+class LocalCall:
+    """Work in the coordinator's own database.
+
+    Attributes:
+        key: Identifies the call in the idempotency records.
+        handler: Calls the application's function, if there is one.
+        name: The name of that function, for logs.
+        operation: `UNDO` if the handler compensates the call with the same key.
+        decision: The decision to record in the same transaction. A call that loses `COMMIT` to an abort is rejected.
+        prefetch: Loads the rows that the handlers of a group need.
+        timeout_seconds: How long the handler may run. None selects the setting `HANDLER_TIMEOUT_SECONDS`.
+        must_succeed: True for a step after the pivot. Its rejection is not stored, so that an operator can retry it.
+        group_commit: True if the call may share a database transaction with those of other sagas.
+    """
+
+    participant: ClassVar[str] = LOCAL
+
+    key: str
+    handler: LocalHandler | None = None
+    name: str = ""
+    operation: Operation = Operation.DO
+    decision: Decision = Decision.OPEN
+    prefetch: Prefetch | None = None
+    timeout_seconds: float | None = None
+    must_succeed: bool = False
+    group_commit: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ExternalCall:
+    """A function that runs outside any transaction, and returns its result as built-in types."""
+
+    participant: ClassVar[str] = EXTERNAL
+
+    handler: Callable[[SagaRun[Any]], Awaitable[Any]]
+    timeout_seconds: float = TIMEOUT_SECONDS
+
+
+SagaCall = RemoteCall | LocalCall | ExternalCall
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,39 +163,52 @@ class RetryPolicy:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
-    """One step of a saga: an action, its compensation, and their retry policies and timeout.
+class Step(SagaStep[Any]):
+    """One step of a saga: an action, its compensation, their retry policies, and the type of its result.
 
     Attributes:
         name: Unique within the saga, without colons or dots.
-        do: Builds the command of the action.
-        undo: Builds the command of the compensation. A compensatable step must set this, if only to `NOTHING_TO_UNDO`.
-            Other steps must not.
+        do: The action.
+        undo: The compensation. A compensatable step must set this, if only to `NOTHING_TO_UNDO`. Other steps must not.
         kind: Compensatable, pivot or retriable.
         retry: The retry policy of the action.
         undo_retry: The retry policy of the compensation. The default allows more attempts than that of `retry`, because
             an exhausted compensation parks the saga and needs an operator.
-        timeout_seconds: The timeout of each attempt.
         group: Adjacent steps with the same non-empty group run in parallel.
+        result_codec: Converts the action's result to and from its form in the saga log.
+        resource: Set if TCC and two-phase commit split the step in two. It is the noun in the names of both phases.
         do_verb: The prefix of the action's span name.
         undo_verb: The prefix of the compensation's span name, as in `compensate reserve-room`.
     """
 
     name: str
-    do: CommandFactory
-    undo: CommandFactory | Literal[_NoCompensationSentinel.TO_UNDO] | None = None
+    do: SagaCall
+    undo: SagaCall | Literal[_NoCompensationSentinel.TO_UNDO] | None = None
     kind: StepKind = StepKind.COMPENSATABLE
     retry: RetryPolicy = RetryPolicy()
     undo_retry: RetryPolicy = RetryPolicy(attempts_max=60, delay_seconds_max=2.0)
-    timeout_seconds: float = 5.0
     group: str = ""
+    result_codec: Codec[Any] = NO_PAYLOAD
+    resource: str = ""
     do_verb: str = ""
     undo_verb: str = "compensate"
 
     @property
-    def compensation(self) -> CommandFactory | None:
-        """The factory of the step's compensation command, or None if the step sends no compensation."""
+    def compensation(self) -> SagaCall | None:
+        """The call that compensates the step, or None if the step sends no compensation."""
         return None if self.undo is NOTHING_TO_UNDO else self.undo
+
+    def call_for(self, operation: str) -> SagaCall:
+        """Return the step's action for `do`, and its compensation for `undo`."""
+        call = self.do if operation == Operation.DO else self.compensation
+        assert call is not None, f"step {self.name} has no compensation"
+        return call
+
+    def name_in(self, mode: ExecutionMode) -> str:
+        """Return the name of the step, or of its first phase in TCC or two-phase commit."""
+        if mode is ExecutionMode.IMMEDIATE or not self.resource:
+            return self.name
+        return f"{PHASE_PREFIXES[mode][0]}-{self.resource}"
 
 
 StepGroup = tuple[Step, ...]
@@ -153,6 +227,8 @@ class SagaPlan:
         outage_wait_seconds: How long after the start of a run the saga keeps waiting for an unreachable participant
             before the pivot, beyond the step's retry limit. Use it only if the steps hold nothing that other
             transactions need.
+        mode: Determines if the plan is a saga, TCC or two-phase commit.
+        input_codec: Converts the input to and from its stored form.
 
     Raises:
         InvalidSagaDefinitionError: If the definition is invalid. The message lists every problem.
@@ -163,6 +239,8 @@ class SagaPlan:
     version: int = 1
     concurrency_max: int | None = None
     outage_wait_seconds: float = 0.0
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    input_codec: Codec[Any] = NO_PAYLOAD
     _groups: tuple[StepGroup, ...] = field(init=False, repr=False, compare=False)
     _by_name: Mapping[str, Step] = field(init=False, repr=False, compare=False)
 
@@ -182,6 +260,17 @@ class SagaPlan:
     def step(self, name: str) -> Step:
         """Look up a step of the saga definition by its name, or raise `KeyError` if there is none."""
         return self._by_name[name]
+
+    def new_run(
+        self, saga_id: str, stored_input: Any, results: Mapping[str, Any], failure: Failure | None = None
+    ) -> SagaRun[Any]:
+        """Return what the application's functions see of an instance with this stored input and these results."""
+        return SagaRun(self.input_codec, self.mode, saga_id, stored_input, results, failure)
+
+
+def is_valid_timeout(seconds: float | None) -> bool:
+    """Return whether a timeout is within its limits, or is None to select the default."""
+    return seconds is None or 0 < seconds <= DURATION_SECONDS_MAX
 
 
 def _group_key(step: Step) -> tuple[str, str]:
@@ -203,7 +292,7 @@ def _find_structure_problems(saga: SagaPlan) -> list[str]:
         problems.append("at least one step is required")
     if saga.concurrency_max is not None and saga.concurrency_max < 1:
         problems.append(f"concurrency_max must be at least 1, not {saga.concurrency_max}")
-    if not (math.isfinite(saga.outage_wait_seconds) and 0 <= saga.outage_wait_seconds <= DURATION_SECONDS_MAX):
+    if not 0 <= saga.outage_wait_seconds <= DURATION_SECONDS_MAX:
         problems.append(f"outage_wait_seconds must be 0 to {DURATION_SECONDS_MAX:g}, not {saga.outage_wait_seconds}")
     if len(set(names)) != len(names):
         problems.append("step names must be unique")
@@ -223,15 +312,16 @@ def _find_step_problems(step: Step) -> list[str]:
     if not step.name or ":" in step.name or "." in step.name:
         problems.append(f"step name {step.name!r} must not be empty or contain a colon or dot")
     if step.kind is StepKind.COMPENSATABLE and step.undo is None:
-        problems.append(f"step {step.name} is compensatable and needs an undo (or NOTHING_TO_UNDO)")
+        remedy = "declare its `compensate` function, pass `compensate=False`, or move it after the pivot"
+        problems.append(f"cannot compensate {step.name}: {remedy}")
     if step.kind is not StepKind.COMPENSATABLE and step.undo is not None:
         problems.append(f"step {step.name} is {step.kind} and must not have an undo")
     for retry in (step.retry, step.undo_retry):
         if not 1 <= retry.attempts_max <= ATTEMPTS_MAX:
             problems.append(f"step {step.name}: attempts_max must be 1 to {ATTEMPTS_MAX}, not {retry.attempts_max}")
         delays = (retry.first_delay_seconds, retry.delay_seconds_max)
-        if not all(math.isfinite(delay) and 0 <= delay <= DURATION_SECONDS_MAX for delay in delays):
+        if not all(0 <= delay <= DURATION_SECONDS_MAX for delay in delays):
             problems.append(f"step {step.name}: retry delays must be 0 to {DURATION_SECONDS_MAX:g} seconds")
-    if not (math.isfinite(step.timeout_seconds) and 0 < step.timeout_seconds <= DURATION_SECONDS_MAX):
+    if not all(is_valid_timeout(call.timeout_seconds) for call in (step.do, step.compensation) if call):
         problems.append(f"step {step.name}: timeout_seconds must be above 0 and at most {DURATION_SECONDS_MAX:g}")
     return problems

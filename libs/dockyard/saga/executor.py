@@ -30,7 +30,7 @@ from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
-from dockyard.saga.definition import SagaCommand, SagaPlan, Step
+from dockyard.saga.definition import SagaPlan, Step
 from dockyard.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
 from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog, StoredSaga
 from dockyard.saga.log_entries import (
@@ -472,21 +472,11 @@ class SagaExecutor:
             case _ if operation is Operation.UNDO:
                 return None
         step = run.saga.step(name)
-        return (step, operation, entries) if self._is_local(run, step, operation) else None
+        return (step, operation, entries) if self._is_local(step, operation) else None
 
-    def _is_local(self, run: _SagaRunState, step: Step, operation: Operation) -> bool:
+    def _is_local(self, step: Step, operation: Operation) -> bool:
         """Return whether a saga step writes to the database that holds the saga log, so both can commit together."""
-        if self._committer is None:
-            return False
-        try:
-            return self._build_command(run, step, operation).participant == self._committer.participant
-        except Exception:  # noqa: BLE001  # The attempt builds the command again and reports the error.
-            return False
-
-    def _build_command(self, run: _SagaRunState, step: Step, operation: Operation) -> SagaCommand:
-        make_command = step.do if operation is Operation.DO else step.compensation
-        assert make_command is not None, f"step {step.name} has no compensation"
-        return make_command(run.instance.saga_id, run.instance.input, run.state.results)
+        return self._committer is not None and step.call_for(operation).participant == self._committer.participant
 
     async def _commit_locally(
         self, run: _SagaRunState, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]
@@ -498,7 +488,7 @@ class SagaExecutor:
         state_before, last_seq = run.state, run.seq
         now = self._clock.now()
         records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, start=last_seq + 1)]
-        context = self._invoker.build_context(run.instance, state_before, step, operation, 1)
+        context = self._invoker.build_context(run.instance, run.saga, state_before, step, operation, 1)
         log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
         run.local_commit_tried = True  # Set first: there is no second local attempt, whatever the outcome.
         failpoint_names = [
@@ -508,9 +498,7 @@ class SagaExecutor:
         for failpoint_name in failpoint_names:
             failpoint(f"saga.before-{failpoint_name}")
         with run.trace.attempt_span(step, operation, 1, is_remote=False):
-            run.local_commit = LocalStepCommit(
-                self._build_command(run, step, operation), context, log_append, current_traceparent()
-            )
+            run.local_commit = LocalStepCommit(step.call_for(operation), context, log_append, current_traceparent())
             await self._writer.submit(run)
         run.local_commit = None
         if not run.locally_committed:
@@ -587,9 +575,7 @@ class SagaExecutor:
         if action.delay_seconds > 0:
             await self._clock.sleep(action.delay_seconds)
         operation = Operation.DO if isinstance(action, RunStepInstruction) else Operation.UNDO
-        with run.trace.attempt_span(
-            step, operation, action.attempt, is_remote=not self._is_local(run, step, operation)
-        ):
+        with run.trace.attempt_span(step, operation, action.attempt, is_remote=not self._is_local(step, operation)):
             entry = await self._invoker.attempt(run.instance, run.saga, state, action)
         if isinstance(entry, StepFailed) and self._should_wait_for_outage(run, entry.step):
             entry = replace(entry, awaits_recovery=True)

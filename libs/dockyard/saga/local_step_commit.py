@@ -10,7 +10,7 @@ from typing import Protocol
 
 import msgspec
 
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import SagaCall
 from dockyard.saga.log import LogAppendRequest
 from dockyard.saga.step_invoker import CommandContext
 
@@ -21,7 +21,7 @@ class LocalStepCommit(msgspec.Struct, frozen=True):
     These commands run in batches, so each carries the `traceparent` of its own saga.
     """
 
-    command: SagaCommand
+    call: SagaCall
     context: CommandContext
     log_append: LogAppendRequest
     traceparent: str = ""

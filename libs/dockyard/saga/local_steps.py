@@ -28,12 +28,11 @@ from dockyard.participant.barrier import (
 )
 from dockyard.runtime.batching import Batcher
 from dockyard.saga import decisions
-from dockyard.saga.calls import LOCAL, Decision, LocalCall, Prefetch
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import LOCAL, TIMEOUT_SECONDS, Decision, LocalCall, Prefetch, SagaCall
 from dockyard.saga.local_step_commit import LocalStepCommit
 from dockyard.saga.log import LogAppendRequest, LogConflictError
 from dockyard.saga.postgres_log import append_records
-from dockyard.saga.run import Failure, SagaRun
+from dockyard.saga.run import SagaRun
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import current_traceparent, restore_context, use_context
@@ -82,7 +81,7 @@ class LocalStepRunner:
         )
         context.on_drain(self._batcher.drain)
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCall, context: CommandContext) -> Any:
         """Run a local step in the next batch, and return its result as built-in types."""
         call, run = _unpack(command, context)
         if call.handler is None and not call.decision:
@@ -93,7 +92,7 @@ class LocalStepRunner:
         self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
     ) -> Collection[str] | None:
         """Run local steps, and write the log entries of those that succeed in the same transaction."""
-        batch = [LocalWork(*_unpack(commit.command, commit.context), commit.traceparent) for commit in commits]
+        batch = [LocalWork(*_unpack(commit.call, commit.context), commit.traceparent) for commit in commits]
         try:
             async with self._context.unit() as unit:
                 outcomes = await run_local_calls(unit, batch)
@@ -116,15 +115,15 @@ class LocalStepRunner:
 class ExternalStepRunner:
     """The participant for external steps, which calls their functions directly."""
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCall, context: CommandContext) -> Any:
         """Call an external step's function, and return its result as built-in types."""
         call, run = _unpack(command, context)
         return await call.handler(run)
 
 
-def _unpack(command: SagaCommand, context: CommandContext) -> tuple[Any, SagaRun[Any]]:
-    call, run = command.body
-    return call, run.failed_with(Failure(context.undo_code, context.undo_message)) if context.undo_code else run
+def _unpack(command: SagaCall, context: CommandContext) -> tuple[Any, SagaRun[Any]]:
+    assert context.run is not None
+    return command, context.run
 
 
 async def run_local_calls(unit: UnitOfWork, batch: Sequence[LocalWork]) -> list[Any]:
@@ -217,14 +216,15 @@ async def _call_handler(unit: UnitOfWork, work: LocalWork, action_result: Any) -
     """Call a handler with its timeout. The executor's own timeout stops only the wait for the batch, not the batch."""
     call = work.call
     assert call.handler is not None
-    timeout = asyncio.timeout(call.timeout_seconds + unit.context.settings.breakpoint_seconds)
+    timeout_seconds = call.timeout_seconds or TIMEOUT_SECONDS
+    timeout = asyncio.timeout(timeout_seconds + unit.context.settings.breakpoint_seconds)
     try:
         async with timeout:
             return await call.handler(Transaction(unit, work.run.id, call.key), work.run, action_result)
     except TimeoutError:
         if not timeout.expired():
             raise
-        raise InDoubtError(f"{call.key} did not finish within {call.timeout_seconds} s", code="step-timeout") from None
+        raise InDoubtError(f"{call.key} did not finish within {timeout_seconds} s", code="step-timeout") from None
 
 
 def _report_bug(work: LocalWork, result: Any) -> Any:

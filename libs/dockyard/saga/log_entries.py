@@ -9,6 +9,8 @@ from typing import Any
 import msgspec
 
 CANCEL_REQUESTED = "cancel-requested"
+# The code with which the coordinator itself rejects a step whose request function has failed.
+REQUEST_FAILED = "request-failed"
 
 
 class FaultKind(StrEnum):

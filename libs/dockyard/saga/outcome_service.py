@@ -17,7 +17,7 @@ from dockyard.errors import DockyardError, InvalidRequestError
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.runtime.ids import is_sortable_id, min_id_at
 from dockyard.saga.admin.types import TransactionSource
-from dockyard.saga.calls import Decision
+from dockyard.saga.definition import Decision
 from dockyard.saga.log import ENDED
 from dockyard.saga.run import Failure
 from dockyard.saga.runtime import CoordinatorRuntime

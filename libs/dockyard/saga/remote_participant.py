@@ -28,7 +28,7 @@ from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.batching import Batcher, BatchHandler, BatchResultPendingError
 from dockyard.runtime.clock import Clock
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import RemoteCall
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import save_context
@@ -141,7 +141,7 @@ class RemoteParticipant:
         for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
             await batcher.drain()
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, command: RemoteCall, context: CommandContext) -> Any:
         """Send a saga command to the remote service in the next batch.
 
         Returns:
@@ -153,15 +153,14 @@ class RemoteParticipant:
             InDoubtError: If the command may have taken effect.
         """
         action, is_action = command.action, command.operation is Operation.DO
-        assert action is not None, f"the command {command} for a remote participant has no action"
         trace_context = save_context()
         message = participant_pb2.Command(
-            transaction_id=command.transaction_id,
+            transaction_id=context.transaction_id,
             action=action.name,
-            step=command.name,
+            step=command.key,
             operation=OPERATIONS_TO_PROTO[command.operation],
             mode=MODES_TO_PROTO[command.mode],
-            request=action.request_codec.encode(command.body) if is_action else b"",
+            request=context.request,
             coordinator=self._coordinator,
             needs_compensation=command.needs_compensation,
             attempt=context.attempt,
@@ -174,7 +173,7 @@ class RemoteParticipant:
         )
         return _result_to_json(action, result) if is_action else None
 
-    def _select_batcher(self, command: SagaCommand) -> Batcher[_PendingCommand, bytes]:
+    def _select_batcher(self, command: RemoteCall) -> Batcher[_PendingCommand, bytes]:
         if command.mode is ExecutionMode.PREPARE:
             return self._prepare_batcher if command.operation is Operation.DO else self._decision_batcher
         return self._action_batcher if command.operation is Operation.DO else self._completion_batcher

@@ -33,7 +33,7 @@ class Failure:
 
     Attributes:
         code: The code of the step's `RejectedError` or of the abort. If a step ran out of attempts, `unavailable` or
-            `in-doubt`.
+            `in-doubt`. If a step's request function failed, `request-failed`.
         message: A description for humans.
     """
 

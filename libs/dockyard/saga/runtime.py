@@ -19,8 +19,8 @@ from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import PurgeTask
 from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.saga import decisions
-from dockyard.saga.calls import EXTERNAL, LOCAL, Decision
 from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.definition import EXTERNAL, LOCAL, Decision
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
@@ -195,7 +195,7 @@ class CoordinatorRuntime:
         if row.decision == Decision.OPEN and row.status != ENDED:
             await decisions.record_abort(tx.connection, saga_id, failure)
             if saga.declaration.on_abort is not None:
-                run = saga.new_run(saga_id, msgspec.json.decode(row.input), {}).failed_with(failure)
+                run = saga.plan.new_run(saga_id, msgspec.json.decode(row.input), {}).failed_with(failure)
                 await saga.declaration.on_abort(Transaction(tx.unit, transaction_id_of(saga_id)), run)
             tx.after_commit(partial(self._announce_abort, saga_id, failure))
         return True

@@ -38,6 +38,7 @@ from msgspec.structs import replace
 
 from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
+    REQUEST_FAILED,
     AnyLogEntry,
     BaseLogEntry,
     CancelRequested,
@@ -459,13 +460,19 @@ def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
     """
     step_state = state.step_state(step.name)
     if _needs_known_outcome(step, step_state):
-        cause = step_state.message or step_state.code
+        cause = _describe_cause(step_state)
         return Parked(f"step {step.name} was rejected, but an earlier attempt may have taken effect: {cause}")
     is_pivot_rejected = step.kind is StepKind.PIVOT and step_state.rejected
     if is_pivot_rejected or state.phase is SagaPhase.RUNNING:
         return UndoDecided(step.name, step_state.code, step_state.message)
     failure = "was rejected" if step_state.rejected else f"failed {step_state.failures} times"
-    return Parked(f"step {step.name} {failure}: {step_state.message or step_state.code}")
+    return Parked(f"step {step.name} {failure}: {_describe_cause(step_state)}")
+
+
+def _describe_cause(step_state: StepState) -> str:
+    if step_state.code == REQUEST_FAILED:
+        return f"{REQUEST_FAILED}: {step_state.message}"
+    return step_state.message or step_state.code
 
 
 def _do_action(step: Step, step_state: StepState) -> RunStepInstruction:

@@ -1,20 +1,32 @@
 """Execution of a single attempt of a saga step, with a timeout and with the outcome as a log entry."""
 
 import asyncio
+import math
 from collections.abc import Mapping
 from typing import Any, Protocol
 
 import msgspec
+from msgspec.structs import replace
 from opentelemetry import trace
 
 from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
-from dockyard.saga.definition import CommandFactory, SagaCommand, SagaPlan, Step
+from dockyard.saga.definition import LocalCall, RemoteCall, SagaCall, SagaPlan, Step
 from dockyard.saga.failure_classifier import FailureClassifier
 from dockyard.saga.log import SagaInstance, contains_nul
-from dockyard.saga.log_entries import AnyLogEntry, FaultKind, StepDone, StepFailed, StepRejected, UndoDone, UndoFailed
+from dockyard.saga.log_entries import (
+    REQUEST_FAILED,
+    AnyLogEntry,
+    FaultKind,
+    StepDone,
+    StepFailed,
+    StepRejected,
+    UndoDone,
+    UndoFailed,
+)
+from dockyard.saga.run import Failure, SagaRun
 from dockyard.saga.state_machine import RunStepInstruction, SagaState, UndoStepInstruction
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error
@@ -23,9 +35,17 @@ log = get_logger(__name__)
 
 
 class CommandContext(msgspec.Struct, frozen=True):
-    """The metadata of one attempt of a saga command, such as the attempt number and the deadline.
+    """The values that belong to one attempt of a saga's call.
 
-    For a compensation, `undo_code` and `undo_message` give the reason why the saga compensates.
+    Attributes:
+        saga_id: The id of the saga.
+        step: The name of the step.
+        operation: `do` for the step's action, or `undo` for its compensation.
+        attempt: The number of the attempt, from 1.
+        deadline: When the attempt times out. Never for a local call, whose participant applies the timeout.
+        transaction_id: The id under which the participant keeps its idempotency records.
+        request: The encoded request of a remote action.
+        run: What the application's functions receive. None only for a remote call outside any saga.
     """
 
     saga_id: str
@@ -33,15 +53,16 @@ class CommandContext(msgspec.Struct, frozen=True):
     operation: str
     attempt: int
     deadline: Deadline
-    undo_code: str = ""
-    undo_message: str = ""
+    transaction_id: str
+    request: bytes = b""
+    run: SagaRun[Any] | None = None
 
 
 class SagaParticipant(Protocol):
     """The interface through which a saga sends commands to a local or remote service."""
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
-        """Execute a saga command idempotently, and return a JSON-serialisable result.
+    async def execute(self, call: Any, context: CommandContext, /) -> Any:
+        """Execute a `SagaCall` that names this participant idempotently, and return a JSON-serialisable result.
 
         Results and rejections are stored, so a duplicate gets the same response. If a compensation arrives before its
         action, the action must not be applied.
@@ -79,46 +100,37 @@ class StepInvoker:
         """
         step = saga.step(action.step)
         if isinstance(action, RunStepInstruction):
-            return await self._do(instance, state, step, action.attempt)
-        return await self._undo(instance, state, step, action.attempt)
+            return await self._do(step, state, self.build_context(instance, saga, state, step, "do", action.attempt))
+        return await self._undo(step, state, self.build_context(instance, saga, state, step, "undo", action.attempt))
 
-    async def _do(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyLogEntry:
-        context = self.build_context(instance, state, step, "do", attempt)
+    async def _do(self, step: Step, state: SagaState, context: CommandContext) -> AnyLogEntry:
         started_at = self._clock.monotonic()
         try:
-            result = await self._call(instance, state, step, step.do, context)
+            result = await self._call(step.do, state, context)
         except RejectedError as rejection:
-            self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
+            if rejection.code != REQUEST_FAILED:
+                self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
             return StepRejected(step.name, rejection.code, _escape_nul(rejection.message), rejection.is_stored)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
-            return StepFailed(step.name, attempt, kind, _escape_nul(message))
+            return StepFailed(step.name, context.attempt, kind, _escape_nul(message))
         return StepDone(step.name, result)
 
-    async def _undo(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyLogEntry:
-        assert step.compensation is not None, f"step {step.name} has no compensation"
-        context = self.build_context(instance, state, step, "undo", attempt)
+    async def _undo(self, step: Step, state: SagaState, context: CommandContext) -> AnyLogEntry:
         started_at = self._clock.monotonic()
         try:
-            result = await self._call(instance, state, step, step.compensation, context)
+            result = await self._call(step.call_for("undo"), state, context)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.undo", error, started_at)
-            return UndoFailed(step.name, attempt, _escape_nul(f"{error.code}: {error.message}"), kind)
+            return UndoFailed(step.name, context.attempt, _escape_nul(f"{error.code}: {error.message}"), kind)
         return UndoDone(step.name, result)
 
-    async def _call(
-        self,
-        instance: SagaInstance,
-        state: SagaState,
-        step: Step,
-        make_command: CommandFactory,
-        context: CommandContext,
-    ) -> Any:
-        call_name = f"{step.name}.{context.operation}"
+    async def _call(self, call: SagaCall, state: SagaState, context: CommandContext) -> Any:
+        call_name = f"{context.step}.{context.operation}"
         failpoint(f"saga.before-call:{call_name}")
         try:
-            result = await self._execute(make_command, instance, state.results, self._timeout_seconds(step), context)
+            result = await self._execute(call, _with_request(call, state, context))
             self._classifier.record_response(call_name, self._clock.monotonic())
             return result
         except DockyardError as error:
@@ -127,47 +139,69 @@ class StepInvoker:
         finally:
             failpoint(f"saga.after-call:{call_name}")
 
-    async def _execute(
-        self,
-        make_command: CommandFactory,
-        instance: SagaInstance,
-        results: Mapping[str, Any],
-        timeout_seconds: float,
-        context: CommandContext,
-    ) -> Any:
-        """Build a saga step's command, send it with a timeout, and return the result as built-in types.
+    async def _execute(self, call: SagaCall, context: CommandContext) -> Any:
+        """Pass a call to its participant with a timeout, and return the result as built-in types.
 
         The conversion makes the result look the same as when it is read back from the saga log. A timeout or an
         unexpected exception raises `InDoubtError`.
         """
+        timeout_seconds = self._timeout_seconds(call)
+        timeout = asyncio.timeout(timeout_seconds)
         try:
-            async with asyncio.timeout(timeout_seconds):
-                command = make_command(instance.saga_id, instance.input, results)
-                result = await self._participants[command.participant].execute(command, context)
+            async with timeout:
+                result = await self._participants[call.participant].execute(call, context)
             return _to_storable(result)
-        except TimeoutError:
-            raise InDoubtError(f"no response within {timeout_seconds} s", code="timeout") from None
         except DockyardError:
             raise
-        except Exception as error:  # A bug. The saga retries up to its limit, then compensates or is parked.
+        except Exception as error:
+            if isinstance(error, TimeoutError) and timeout.expired():
+                raise InDoubtError(f"no response within {timeout_seconds} s", code="timeout") from None
+            # A bug. The saga retries up to its limit, then compensates or is parked.
             log.exception(
                 "saga step raised an unexpected error", extra={"saga_id": context.saga_id, "step": context.step}
             )
             raise InDoubtError(f"{type(error).__name__}: {error}", code="internal") from error
 
     def build_context(
-        self, instance: SagaInstance, state: SagaState, step: Step, operation: str, attempt: int
+        self, instance: SagaInstance, saga: SagaPlan, state: SagaState, step: Step, operation: str, attempt: int
     ) -> CommandContext:
-        """Build the context for one attempt of a saga step, with a new deadline from the step's timeout.
+        """Build the context for one attempt of a saga step, with a new deadline from the call's timeout.
 
         A compensation therefore has its full timeout, however late the action was.
         """
-        deadline = Deadline.after(self._timeout_seconds(step), self._clock.monotonic())
-        code, message = (state.undo.code, state.undo.message) if state.undo else ("", "")
-        return CommandContext(instance.saga_id, step.name, operation, attempt, deadline, code, message)
+        timeout_seconds = self._timeout_seconds(step.call_for(operation))
+        deadline = Deadline.after(timeout_seconds or math.inf, self._clock.monotonic())
+        failure = Failure(state.undo.code, state.undo.message) if state.undo else None
+        run = saga.new_run(instance.saga_id, instance.input, state.results, failure)
+        return CommandContext(instance.saga_id, step.name, operation, attempt, deadline, run.id, run=run)
 
-    def _timeout_seconds(self, step: Step) -> float:
-        return step.timeout_seconds + self._breakpoint_seconds
+    def _timeout_seconds(self, call: SagaCall) -> float | None:
+        """Return None for a local call: its participant applies the timeout, and rolls the transaction back."""
+        return None if isinstance(call, LocalCall) else call.timeout_seconds + self._breakpoint_seconds
+
+
+def _with_request(call: SagaCall, state: SagaState, context: CommandContext) -> CommandContext:
+    """Run a call's request function, if it has one, and add the encoded request to the context.
+
+    Raises:
+        RejectedError: If the function fails. This attempt sends nothing, but an earlier one may have been sent. The
+            rejection is therefore not stored, and the state machine decides if the step needs compensating (ADR 57).
+    """
+    if not isinstance(call, RemoteCall) or call.build_request is None:
+        return context
+    assert context.run is not None
+    try:
+        return replace(context, request=call.action.request_codec.encode(call.build_request(context.run)))
+    except RejectedError:
+        raise
+    except (Exception, asyncio.CancelledError) as error:  # Nothing is awaited here, so this task was not cancelled.
+        is_repeated = context.attempt > 1 and state.step_state(context.step).code == REQUEST_FAILED
+        if not is_repeated:
+            log.exception(
+                "saga step's request function failed", extra={"saga_id": context.saga_id, "step": context.step}
+            )
+        message = f"the request function of step {context.step} failed with {type(error).__name__}: {error}"
+        raise RejectedError(message, code=REQUEST_FAILED) from error
 
 
 def _to_storable(result: Any) -> Any:

@@ -10,7 +10,7 @@ from sqlalchemy import text
 from dockyard import RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
 from dockyard.errors import InvalidRequestError
 from dockyard.participant.transaction_outcome import TransactionOutcome
-from dockyard.saga import SagaStatus, builder
+from dockyard.saga import SagaStatus
 from dockyard.saga.coordinator import Coordinator
 from tests.integration.coordinator.trips import TWO_ATTEMPTS, FakeParticipant, Trips
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -40,14 +40,11 @@ async def run_alone(settings: ServiceSettings, saga: Saga[Note], note: str = "")
 
 
 @pytest.mark.parametrize("hangs_in", ["python", "query"])
-async def test_pivot_that_hangs_does_not_stop_other_sagas(
-    settings: ServiceSettings, monkeypatch: pytest.MonkeyPatch, hangs_in: str
-) -> None:
-    monkeypatch.setattr(builder, "TIMEOUT_SECONDS", 0.1)
+async def test_pivot_that_hangs_does_not_stop_other_sagas(settings: ServiceSettings, hangs_in: str) -> None:
     service, saga = Service("notes"), new_saga()
     hanging, released = asyncio.Event(), asyncio.Event()
 
-    @saga.pivot
+    @saga.pivot(timeout_seconds=0.1)
     async def publish(tx: Transaction, run: SagaRun[Note]) -> None:
         if run.input.text == "hang" and not hanging.is_set():
             hanging.set()

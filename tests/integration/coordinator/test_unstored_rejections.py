@@ -13,7 +13,7 @@ from dockyard.participant.endpoints import create_servicer
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.saga import Coordinator
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import SagaCall
 from dockyard.saga.local_steps import LocalStepRunner
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.v1 import participant_pb2
@@ -206,7 +206,7 @@ async def test_compensation_of_a_rejected_local_step_can_be_repeated(
     saga = Saga("book", input=Rooms, retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
     execute, compensated = LocalStepRunner.execute, []
 
-    async def lose_first_response(runner: LocalStepRunner, command: SagaCommand, context: CommandContext) -> object:
+    async def lose_first_response(runner: LocalStepRunner, command: SagaCall, context: CommandContext) -> object:
         with suppress(RejectedError) if context.attempt == 1 else nullcontext():
             result = await execute(runner, command, context)
         if context.attempt == 1:

@@ -28,7 +28,7 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServic
 from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import RemoteCall
 from dockyard.saga.remote_participant import RemoteParticipant, create_remote_participant
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry import metrics, names
@@ -109,9 +109,9 @@ async def send_commands(
 
 
 async def execute(participant: RemoteParticipant, name: str) -> object:
-    saga_command = SagaCommand("hotels", ECHO.name, name, Name(name), action=ECHO)
     deadline = Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic())
-    return await participant.execute(saga_command, CommandContext(name, saga_command.name, "do", 1, deadline))
+    context = CommandContext(name, ECHO.name, "do", 1, deadline, name, ECHO.request_codec.encode(Name(name)))
+    return await participant.execute(RemoteCall(ECHO, ECHO.name), context)
 
 
 async def result_or_error(awaitable: Any) -> object:

@@ -32,7 +32,7 @@ MUTANTS = (
     Mutant(
         "a saga is parked without a reason",
         "libs/dockyard/saga/state_machine.py",
-        'return Parked(f"step {step.name} {failure}: {step_state.message or step_state.code}")',
+        'return Parked(f"step {step.name} {failure}: {_describe_cause(step_state)}")',
         'return Parked("")',
         ("tests/unit/saga/test_state_machine.py::test_failure_or_rejection_after_the_pivot_parks_the_saga",),
     ),

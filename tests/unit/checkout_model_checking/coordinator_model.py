@@ -14,8 +14,7 @@ from dockyard import ExecutionMode
 from dockyard.participant.barrier import Operation
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.saga import state_machine
-from dockyard.saga.calls import Decision, LocalCall, RemoteCall
-from dockyard.saga.definition import SagaPlan
+from dockyard.saga.definition import Decision, LocalCall, RemoteCall, SagaPlan
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from dockyard import ConflictError, RejectedError
 from dockyard.participant.transaction_outcome import TransactionOutcome
-from dockyard.saga.calls import Decision
+from dockyard.saga.definition import Decision
 from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest, OrderStatus
 from shop.money import Money
 

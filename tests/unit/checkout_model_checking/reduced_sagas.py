@@ -2,8 +2,7 @@
 
 from dataclasses import replace
 
-from dockyard.saga.calls import RemoteCall
-from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepKind
+from dockyard.saga.definition import RemoteCall, RetryPolicy, SagaPlan, Step, StepKind
 from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.checkout_model_checking.network_model import PARTICIPANTS
 

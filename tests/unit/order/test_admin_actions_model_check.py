@@ -14,9 +14,8 @@ import pytest
 from dockyard import ConflictError, Saga
 from dockyard.saga import OperatorActionType, OperatorRequest
 from dockyard.saga.admin import rules
-from dockyard.saga.calls import Decision
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepKind
+from dockyard.saga.definition import Decision, RetryPolicy, Step, StepKind
 from dockyard.saga.log import SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
@@ -41,7 +40,7 @@ def with_steps(saga: Saga[Any], *names: str) -> CompiledSaga:
     """Compile a saga with only the named steps, and one attempt for each."""
     compiled = saga.compile()
     steps = tuple(replace(compiled.plan.step(name), retry=SINGLE_ATTEMPT, undo_retry=SINGLE_ATTEMPT) for name in names)
-    return replace(compiled, plan=SagaPlan(saga.name, steps))
+    return replace(compiled, plan=replace(compiled.plan, steps=steps))
 
 
 SMALL_CHECKOUT = with_steps(CHECKOUT, "place-order", "charge", "confirm-order")

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from dockyard.saga.definition import RemoteCall
 from dockyard.saga.log_entries import AnyLogEntry
 from dockyard.saga.state_machine import RunStepInstruction, UndoStepInstruction, fold, next_actions
 from order.saga import sagas
@@ -36,9 +37,9 @@ def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
         assert actions, f"the saga has no next action after {recorded.entries[:length]}"
         for action in actions:
             if isinstance(action, RunStepInstruction | UndoStepInstruction):
-                step = saga.step(action.step)
-                make_command = step.do if isinstance(action, RunStepInstruction) else step.compensation
-                assert make_command is not None and make_command("ord_1", recorded.input, state.results).name
+                call = saga.step(action.step).call_for("do" if isinstance(action, RunStepInstruction) else "undo")
+                if isinstance(call, RemoteCall) and call.build_request:
+                    assert call.build_request(saga.new_run("ord_1", recorded.input, state.results))
     final_state = fold(recorded.entries)
     assert (final_state.outcome, list(next_actions(saga, final_state))) == (recorded.outcome, [])
 

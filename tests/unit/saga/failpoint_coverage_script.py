@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from dockyard.errors import InDoubtError
 from dockyard.runtime import failpoints
-from dockyard.saga.definition import SagaCommand, SagaPlan
+from dockyard.saga.definition import SagaCall, SagaPlan
 from dockyard.saga.executor import SagaExecutor, saga_failpoints
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.step_invoker import CommandContext
@@ -25,7 +25,7 @@ CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"
 SCENARIOS = ("completes", "rejected", "out-of-attempts", "parked", "taken-over")
 
 
-async def _network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+async def _network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
     if context.saga_id == "out-of-attempts" and context.step == "charge" and context.operation == "do":
         raise InDoubtError("internal error")
     if context.saga_id == "parked" and context.step == "notify":

@@ -1,16 +1,18 @@
 """Builders for the steps of small test sagas. All commands go to one participant, `shop`."""
 
-from collections.abc import Mapping
-from typing import Any
+from dataclasses import dataclass
 
-from dockyard.saga.definition import NOTHING_TO_UNDO, CommandFactory, RetryPolicy, SagaCommand, Step, StepKind
+from dockyard import Action
+from dockyard.saga.definition import NOTHING_TO_UNDO, TIMEOUT_SECONDS, RemoteCall, RetryPolicy, Step, StepKind
 
 
-def command(name: str) -> CommandFactory:
-    def make(_id: str, body: Any, _: Mapping[str, Any]) -> SagaCommand:
-        return SagaCommand("shop", name, "t1", body)
+@dataclass
+class Request:
+    """The request type of every action of `shop`."""
 
-    return make
+
+def command(name: str, timeout_seconds: float = TIMEOUT_SECONDS) -> RemoteCall:
+    return RemoteCall(Action("shop", name, request=Request), name, timeout_seconds=timeout_seconds)
 
 
 def step(

@@ -1,13 +1,16 @@
 """The plans that saga declarations compile to, and the errors for invalid declarations."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
+from typing import Any, cast
 
 import pydantic
 import pytest
 
 from dockyard import Action, Saga, SagaRun, Service, Transaction
-from dockyard.saga import InvalidSagaDefinitionError
+from dockyard.saga import InvalidSagaDefinitionError, RetryPolicy
+from dockyard.saga.definition import LocalCall
 from dockyard.v1.coordination_pb2 import ResolveRequest
 
 
@@ -37,6 +40,9 @@ async def count_nights(tx: Transaction, run: SagaRun[Trip]) -> int:
 
 
 async def revert(tx: Transaction, run: SagaRun[Trip], result: None) -> None: ...
+
+
+async def load_trips(tx: Transaction, runs: Sequence[SagaRun[Trip]]) -> None: ...
 
 
 def describe(saga: Saga[Trip]) -> str:
@@ -83,12 +89,105 @@ def test_second_call_of_an_action_has_its_own_idempotency_key() -> None:
     booking.step(SEAT, request)
     booking.step(SEAT, request, name="return")
 
-    commands = [call("trip_1/again", {}, {}) for call in booking.compile().remote_calls]
+    assert [call.key for call in booking.compile().remote_calls] == ["reserve-seat", "return"]
 
-    assert [(command.transaction_id, command.name) for command in commands] == [
-        ("trip_1", "reserve-seat"),
-        ("trip_1", "return"),
+
+def test_local_calls_have_the_options_of_their_function_and_their_saga() -> None:
+    booking = Saga("book-trip", input=Trip, group_commit=True)
+    booking.local(name="hold", timeout_seconds=1)(confirm_trip).compensate(revert)
+    booking.pivot(timeout_seconds=2, retry=RetryPolicy(attempts_max=3))(confirm_trip)
+    booking.local(name="notify")(confirm_trip)
+    booking.on_failure(timeout_seconds=3)(confirm_trip)
+    booking.on_abort(timeout_seconds=4)(confirm_trip)
+    booking.prefetch(load_trips)
+
+    compiled = booking.compile()
+
+    calls = [call for step in compiled.plan.steps for call in (step.do, step.undo) if isinstance(call, LocalCall)]
+    assert [(call.key, call.name, call.timeout_seconds) for call in calls if call.handler] == [
+        ("start", "confirm_trip", 3),
+        ("hold", "confirm_trip", 1),
+        ("hold", "revert", 1),
+        ("confirm-trip", "confirm_trip", 2),
+        ("notify", "confirm_trip", None),
     ]
+    assert all(call.group_commit for call in calls)
+    assert all(call.prefetch is load_trips for call in calls if call.handler)
+    assert compiled.plan.step("confirm-trip").retry.attempts_max == 3
+    assert compiled.declaration.on_abort_timeout_seconds == 4
+
+
+async def test_decorated_functions_can_be_called_directly() -> None:
+    booking = Saga("book-trip", input=Trip)
+
+    @booking.local()
+    async def hold(tx: Transaction, run: SagaRun[Trip]) -> Trip:
+        return run.input
+
+    @booking.external()
+    async def pay(run: SagaRun[Trip]) -> Trip:
+        return run.input
+
+    @pay.compensate
+    async def refund(run: SagaRun[Trip]) -> None: ...
+
+    @hold.compensate
+    async def release(tx: Transaction, run: SagaRun[Trip], result: Trip) -> None: ...
+
+    hooks = [booking.pivot(confirm_trip), booking.on_failure(confirm_trip), booking.on_abort()(confirm_trip)]
+    assert hooks == [confirm_trip] * 3
+    assert booking.prefetch(load_trips) is load_trips
+    tx, run = cast("Transaction", None), booking.compile().plan.new_run("trip_1", {"passport": "X1"}, {})
+    assert await hold(tx, run) == await pay(run) == Trip("X1")
+    await release(tx, run, Trip())
+    await refund(run)
+
+
+def test_partial_function_and_callable_object_keep_their_result_type() -> None:
+    async def quote(currency: str, run: SagaRun[Trip]) -> Trip:
+        return run.input
+
+    class Quote:
+        async def __call__(self, run: SagaRun[Trip]) -> Trip:
+            return run.input
+
+    booking = Saga("book-trip", input=Trip)
+    steps = [booking.external()(partial(quote, "EUR")), booking.external()(Quote())]
+
+    assert [(step.name, step.result_codec.type) for step in steps] == [("quote", Trip), ("Quote", Trip)]
+
+
+async def pay_trip(run: SagaRun[Trip]) -> None: ...
+
+
+@pytest.mark.parametrize(
+    ("decorator", "parameters"),
+    [
+        (lambda saga: saga.pivot, "tx, run"),
+        (lambda saga: saga.pivot(timeout_seconds=1), "tx, run"),
+        (lambda saga: saga.on_failure, "tx, run"),
+        (lambda saga: saga.on_abort, "tx, run"),
+        (lambda saga: saga.prefetch, "tx, runs"),
+        (lambda saga: saga.local(), "tx, run"),
+        (lambda saga: saga.local()(confirm_trip).compensate, "tx, run, result"),
+        (lambda saga: saga.external(), "run"),
+        (lambda saga: saga.external()(pay_trip).compensate, "run"),
+    ],
+)
+def test_wrong_function_is_refused_where_it_is_declared(decorator: Callable[..., Any], parameters: str) -> None:
+    def not_async(*arguments: object) -> None: ...
+
+    async def no_parameters() -> None: ...
+
+    for function in (not_async, no_parameters):
+        with pytest.raises(TypeError, match=rf"async def {function.__name__}\({parameters}\)"):
+            decorator(Saga("book-trip", input=Trip))(function)
+
+
+@pytest.mark.parametrize("function", [pay_trip, Trip(), lambda: Trip()])  # noqa: PLW0108  (a function without `run`)
+def test_request_must_be_a_plain_function_of_the_run(function: Any) -> None:
+    with pytest.raises(TypeError, match="lambda run:"):
+        Saga("book-trip", input=Trip).step(ROOM, function)
 
 
 def test_sensitive_fields_have_the_names_under_which_they_are_stored() -> None:
@@ -113,6 +212,8 @@ def pivot_in_parallel(saga: Saga[Trip]) -> None:
         (lambda saga: saga.local()(confirm_trip), "cannot compensate confirm-trip"),
         (lambda saga: saga.local(compensate=False)(confirm_trip).compensate(revert), "would never run"),
         (lambda saga: saga.local()(count_nights), "count_nights must return None, a Pydantic model"),
+        (lambda saga: saga.on_abort(timeout_seconds=0)(confirm_trip), "on_abort: timeout_seconds must be"),
+        (lambda saga: saga.pivot(timeout_seconds=-1)(confirm_trip), "confirm-trip: timeout_seconds must be"),
         (lambda saga: saga.undo(ROOM), "cannot be reversed"),
         (lambda saga: [saga.on_abort(confirm_trip), saga.on_abort(confirm_trip)], "already declared"),
         (lambda saga: [saga.pivot(confirm_trip), saga.as_tcc().compile()], "nothing to hold"),

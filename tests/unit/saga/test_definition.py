@@ -49,7 +49,7 @@ def test_nothing_to_undo_step_has_no_compensation() -> None:
         ((pivot("confirm"), pivot("ship")), "at most one step may be the pivot"),
         ((step("a", group="g"), step("b"), step("c", group="g")), "the steps of a group must be adjacent"),
         ((step("a", group="g"), replace(pivot("b"), group="g")), "must have the same kind"),
-        ((Step("deduct", command("deduct")),), "step deduct is compensatable and needs an undo"),
+        ((Step("deduct", command("deduct")),), "cannot compensate deduct"),
         ((Step("notify", command("notify"), command("undo-notify"), StepKind.RETRIABLE),), "must not have an undo"),
         ((replace(step("deduct"), name=""),), "must not be empty or contain a colon or dot"),
         ((replace(step("deduct"), name="a.b"),), "must not be empty or contain a colon or dot"),
@@ -58,9 +58,9 @@ def test_nothing_to_undo_step_has_no_compensation() -> None:
         ((replace(step("deduct"), undo_retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
         ((replace(step("deduct"), retry=RetryPolicy(first_delay_seconds=math.inf)),), "retry delays must be"),
         ((replace(step("deduct"), retry=RetryPolicy(delay_seconds_max=-1)),), "retry delays must be"),
-        ((replace(step("deduct"), timeout_seconds=math.inf),), "timeout_seconds must be"),
-        ((replace(step("deduct"), timeout_seconds=0),), "timeout_seconds must be"),
-        ((replace(step("deduct"), timeout_seconds=math.nan),), "timeout_seconds must be"),
+        ((replace(step("deduct"), do=command("deduct", math.inf)),), "timeout_seconds must be"),
+        ((replace(step("deduct"), undo=command("restock", 0)),), "timeout_seconds must be"),
+        ((replace(step("deduct"), do=command("deduct", math.nan)),), "timeout_seconds must be"),
     ],
 )
 def test_invalid_definition_is_rejected(steps: tuple[Step, ...], problem: str) -> None:
@@ -78,7 +78,7 @@ def test_all_validation_problems_are_reported_together() -> None:
     with pytest.raises(
         InvalidSagaDefinitionError, match="step names must be unique; step deduct: timeout_seconds must be"
     ):
-        SagaPlan("checkout", (step("deduct"), replace(step("deduct"), timeout_seconds=0)))
+        SagaPlan("checkout", (step("deduct"), replace(step("deduct"), do=command("deduct", 0))))
 
 
 def test_retry_delay_doubles_up_to_the_maximum() -> None:

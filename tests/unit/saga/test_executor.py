@@ -10,7 +10,7 @@ import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
-from dockyard.saga.definition import RetryPolicy, SagaCommand, SagaPlan, Step
+from dockyard.saga.definition import RetryPolicy, SagaCall, SagaPlan, Step
 from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, REJOIN_DELAY_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
 from dockyard.saga.log import ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
@@ -152,7 +152,8 @@ async def test_rejection_compensates_in_reverse_order_with_the_reason() -> None:
         harness.start("o1")
         await run_until_idle()
         assert harness.shop.calls[-3:] == ["o1 confirm.do", "o1 charge.undo", "o1 deduct.undo"]
-        reasons = [(context.undo_code, context.undo_message) for context in harness.shop.contexts[-2:]]
+        failures = [context.run.failure for context in harness.shop.contexts[-2:] if context.run]
+        reasons = [(failure.code, failure.message) for failure in failures]
         assert reasons == [("sold-out", "none left")] * 2
         assert harness.stopped[0][1].outcome == "compensated"
 
@@ -193,7 +194,7 @@ async def test_stop_hook_runs_only_after_the_end_is_durable() -> None:
         assert [saga_id for saga_id, _ in harness.stopped] == ["o1"]
 
 
-async def _hang_at_charge(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+async def _hang_at_charge(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
     return await (asyncio.Event().wait() if context.step == "charge" and context.operation == "do" else deliver())
 
 
@@ -216,7 +217,7 @@ async def test_periodic_flush_skips_recently_started_sagas() -> None:
 
 
 async def test_timed_out_step_is_retried_then_compensated() -> None:
-    saga = SagaPlan("checkout", (step("deduct"), replace(step("charge"), timeout_seconds=0.001)))
+    saga = SagaPlan("checkout", (step("deduct"), replace(step("charge"), do=command("charge", 0.001))))
     async with running_executor(network=_hang_at_charge, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
@@ -230,7 +231,7 @@ async def test_timed_out_step_is_retried_then_compensated() -> None:
 
 
 async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
-    slow = Step("deduct", command("deduct"), command("restock"), retry=RetryPolicy(3, 10.0, 60.0), timeout_seconds=5)
+    slow = Step("deduct", command("deduct", 5), command("restock"), retry=RetryPolicy(3, 10.0, 60.0))
     saga = SagaPlan("checkout", (slow,))
     async with running_executor(network=_reject_actions_as_unavailable, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
@@ -243,9 +244,7 @@ async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
         assert second.deadline.at - first.deadline.at >= 10.0
 
 
-async def _reject_actions_as_unavailable(
-    _: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback
-) -> Any:
+async def _reject_actions_as_unavailable(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
     if context.operation == "do":
         raise UnavailableError("closed")
     return await deliver()
@@ -255,7 +254,7 @@ async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
     saga = SagaPlan("checkout", (step("deduct"), step("charge")), outage_wait_seconds=100)
     unavailable = {"o1", "o2"}
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id in unavailable and (context.step, context.operation) == ("charge", "do"):
             raise UnavailableError("closed")
         return await deliver()
@@ -278,7 +277,7 @@ async def test_first_failure_after_an_outage_is_retried(outage_seconds: float) -
     saga = SagaPlan("checkout", (step("deduct"), step("charge", attempts=2)), outage_wait_seconds=100)
     errors = [InDoubtError("the row is busy")]
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if (context.step, context.operation) == ("charge", "do"):
             if harness.clock.monotonic() < outage_seconds:
                 raise UnavailableError("connection refused")
@@ -304,7 +303,7 @@ async def test_compensation_gets_a_fresh_deadline() -> None:
 
 
 async def test_participant_bug_fails_only_its_own_saga() -> None:
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "bad" and context.operation == "do":
             raise KeyError("a bug")
         return await deliver()
@@ -323,21 +322,15 @@ async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
     class SampleStepResult:
         lot: int
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         await deliver()
         return SampleStepResult(7) if context.step == "deduct" else object()
 
-    seen_results: list[Mapping[str, Any]] = []
-
-    def charge(_id: str, _: Any, results: Mapping[str, Any]) -> SagaCommand:
-        seen_results.append(results)
-        return SagaCommand("shop", "charge", "t1")
-
-    saga = SagaPlan("checkout", (step("deduct"), Step("charge", charge, command("refund"), retry=RetryPolicy(1))))
+    saga = SagaPlan("checkout", (step("deduct"), step("charge", attempts=1)))
     async with running_executor(network=network, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 1)
-        assert seen_results == [{"deduct": {"lot": 7}}]
+        assert [state.results for _, state in harness.stopped] == [{"deduct": {"lot": 7}}]
         # A result that cannot be serialised leaves the step in doubt, so it is compensated.
         assert "o1 charge.undo" in harness.shop.calls
 
@@ -347,7 +340,7 @@ async def test_steps_of_a_group_run_concurrently() -> None:
     waiting = 0
     both_started = asyncio.Event()
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         nonlocal waiting
         if context.step != "confirm":
             waiting += 1
@@ -366,7 +359,7 @@ async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
     both = SagaPlan("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
     proceed = asyncio.Event()
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "hold":
             await proceed.wait()
         return await deliver()
@@ -383,7 +376,7 @@ async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
 async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
     proceed = asyncio.Event()
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "charge" and context.operation == "do":
             await proceed.wait()
         return await deliver()
@@ -401,7 +394,7 @@ async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
 
 
 async def test_failure_after_the_pivot_parks_the_saga_with_a_reason() -> None:
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "notify":
             raise InDoubtError("unexpected response", code="bad-response")
         return await deliver()
@@ -427,7 +420,7 @@ async def test_failure_after_the_pivot_parks_the_saga_with_a_reason() -> None:
 async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: DockyardError) -> None:
     unavailable = True
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if unavailable and (context.step == "notify" or context.operation == "undo"):
             raise error
         return await deliver()
@@ -447,7 +440,7 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
 
 
 async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "odd" and context.step == "notify":
             await clock_sleep(0.2)
             raise InDoubtError("no response", code="grpc-deadline-exceeded")
@@ -467,7 +460,7 @@ async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
 async def test_resumed_saga_continues_without_waiting_for_a_sweep() -> None:
     is_failing = True
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if is_failing and context.step == "notify":
             raise InDoubtError("internal error")
         return await deliver()
@@ -510,7 +503,7 @@ async def test_sagas_over_the_concurrency_limit_wait_before_the_first_step() -> 
     limited = replace(CHECKOUT, concurrency_max=2)
     proceed = asyncio.Event()
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         await proceed.wait()
         return await deliver()
 
@@ -535,7 +528,7 @@ async def test_recovered_saga_in_progress_bypasses_the_concurrency_limit() -> No
     limited = replace(CHECKOUT, concurrency_max=1)
     proceed = asyncio.Event()
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "slow":
             await proceed.wait()
         return await deliver()
@@ -615,7 +608,7 @@ async def test_saga_uses_the_definition_version_it_started_with() -> None:
 async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
     proceed = asyncio.Event()
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "charge" and context.operation == "do":
             await proceed.wait()
         return await deliver()
@@ -691,9 +684,7 @@ async def test_saga_started_during_lease_loss_is_recovered_later() -> None:
     harnesses: list[ExecutorHarness] = []
     late: list[str] = []
 
-    async def start_another_when_stopped(
-        _: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback
-    ) -> Any:
+    async def start_another_when_stopped(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "o1" and not late:
             try:
                 await asyncio.Event().wait()

@@ -6,13 +6,12 @@ write run separately.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import Any, NoReturn
 
 import pytest
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.saga.definition import SagaCommand, SagaPlan
+from dockyard.saga.definition import SagaCall, SagaPlan
 from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
 from dockyard.saga.local_step_commit import LocalStepCommit
 from dockyard.saga.log import ENDED, PARKED, LogAppendRequest
@@ -135,23 +134,13 @@ async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> Non
     def break_committer(harness: ExecutorHarness) -> None:
         harness.committer._before = raise_bug
 
-    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    async def network(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         return raise_bug() if context.operation == "undo" else await deliver()
 
     async with running_executor(
         local_commit=True, network=network, rejected_steps=[("o1", "charge")], setup=break_committer
     ) as harness:
         harness.start("o1")
-        await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
-        assert (await harness.load("o1")).status == PARKED
-
-
-async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
-    saga = SagaPlan("checkout", (replace(step("deduct"), undo=raise_bug), step("charge"), pivot("confirm")))
-    async with running_executor(
-        sagas={"checkout": saga}, local_commit=True, rejected_steps=[("o1", "charge")]
-    ) as harness:
-        harness.start("o1", saga=saga)
         await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
         assert (await harness.load("o1")).status == PARKED
 

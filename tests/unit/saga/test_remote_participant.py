@@ -16,7 +16,7 @@ from dockyard.participant.action import Action
 from dockyard.participant.barrier import Operation
 from dockyard.resilience.call_policy import COMMAND_HEDGE_DELAY_SECONDS, CallPolicy
 from dockyard.resilience.deadline import Deadline
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import RemoteCall
 from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.v1 import participant_pb2
@@ -86,27 +86,26 @@ class FakeParticipantServer:
         return [[item.transaction_id for item in call] for call in self.calls]
 
     async def execute(self, command: str, transaction_id: str = "t1", timeout_seconds: float = 5.0) -> object:
-        context = replace(CONTEXT, deadline=Deadline.after(timeout_seconds, self.clock.monotonic()))
+        deadline = Deadline.after(timeout_seconds, self.clock.monotonic())
+        context = replace(CONTEXT, deadline=deadline, transaction_id=transaction_id)
         try:
-            return await self.participant.execute(make_command(command, transaction_id), context)
+            return await self.participant.execute(make_command(command), context)
         except DockyardError as error:
             return error
 
-    async def send_and_capture(self, command: SagaCommand) -> Any:
-        await self.participant.execute(command, CONTEXT)
+    async def send_and_capture(self, command: RemoteCall, request: bytes = b"") -> Any:
+        await self.participant.execute(command, replace(CONTEXT, request=request))
         ((message,),) = self.calls
         return message
 
 
-def make_command(spec: str, transaction_id: str = "t1") -> SagaCommand:
+def make_command(spec: str) -> RemoteCall:
     """Build a sample saga command from a string of the form "<operation> <execution mode>", such as "do reserve"."""
     operation, mode = spec.split()
-    return SagaCommand(
-        "hotels", "second-room", transaction_id, RoomRequest(2), Operation(operation), ExecutionMode(mode), RESERVE_ROOM
-    )
+    return RemoteCall(RESERVE_ROOM, "second-room", Operation(operation), ExecutionMode(mode))
 
 
-CONTEXT = CommandContext("t1", "step", "do", 3, Deadline(5.0))
+CONTEXT = CommandContext("t1", "step", "do", 3, Deadline(5.0), "t1")
 
 
 @pytest.mark.parametrize(
@@ -121,7 +120,7 @@ CONTEXT = CommandContext("t1", "step", "do", 3, Deadline(5.0))
 async def test_command_names_its_action_step_and_coordinator(
     spec: str, operation: str, mode: str, encoded_request: bytes
 ) -> None:
-    message = await FakeParticipantServer().send_and_capture(make_command(spec))
+    message = await FakeParticipantServer().send_and_capture(make_command(spec), encoded_request)
     assert (message.transaction_id, message.action, message.step) == ("t1", "reserve-room", "second-room")
     assert (message.coordinator, message.attempt, message.request) == ("trips", 3, encoded_request)
     assert participant_pb2.Operation.Name(message.operation) == operation

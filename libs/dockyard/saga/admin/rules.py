@@ -15,9 +15,8 @@ from dataclasses import dataclass
 from dockyard.errors import ConflictError
 from dockyard.participant.barrier import Operation
 from dockyard.saga.admin.types import OperatorActionType, OperatorRequest
-from dockyard.saga.calls import Decision, LocalCall, RemoteCall
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import Step, StepKind
+from dockyard.saga.definition import Decision, LocalCall, RemoteCall, Step, StepKind
 from dockyard.saga.log import StoredSaga
 from dockyard.saga.log_entries import CancelRequested, ForceClosed, Resumed, Skipped
 from dockyard.saga.run import Failure

@@ -30,7 +30,7 @@ from dockyard.saga.admin.types import (
     TransactionSource,
     TransactionSummary,
 )
-from dockyard.saga.calls import Decision
+from dockyard.saga.definition import Decision
 from dockyard.saga.local_steps import LocalWork, run_local_calls
 from dockyard.saga.log import ENDED, LogAppendRequest, LogConflictError, LogRecord, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Skipped
@@ -293,7 +293,7 @@ async def _append_entries(tx: Transaction, stored: StoredSaga, entries: Sequence
 async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, decision: Decision) -> None:
     """Run the local steps or compensations that a closed saga still needs. A forced close ignores their failures."""
     instance = target.stored.instance
-    run = target.saga.new_run(instance.saga_id, instance.input, target.state.results)
+    run = target.saga.plan.new_run(instance.saga_id, instance.input, target.state.results)
     if not target.completes(decision):
         run = run.failed_with(rules.get_closing_failure(target))
         await decisions.record(tx.connection, {instance.saga_id: Decision.ABORT})

@@ -2,8 +2,7 @@
 
 from dockyard.saga.admin.rules import SagaTarget
 from dockyard.saga.admin.types import StepProgress, StepStatus
-from dockyard.saga.calls import RemoteCall
-from dockyard.saga.definition import Step, StepKind
+from dockyard.saga.definition import RemoteCall, Step, StepKind
 from dockyard.saga.state_machine import (
     RunStepInstruction,
     UndoStepInstruction,

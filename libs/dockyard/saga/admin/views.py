@@ -9,7 +9,7 @@ from dockyard.saga import timeline
 from dockyard.saga.admin.rules import FORCE_CLOSED, SagaTarget
 from dockyard.saga.admin.trails import TrailOrError, to_entries, to_holds
 from dockyard.saga.admin.types import Timeline, TimelineEntry, TimelineEntryKind, TransactionStatus, TransactionSummary
-from dockyard.saga.calls import RemoteCall
+from dockyard.saga.definition import RemoteCall
 from dockyard.saga.log import StoredSaga
 from dockyard.saga.run import transaction_id_of
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState, current_step

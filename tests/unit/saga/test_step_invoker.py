@@ -1,0 +1,134 @@
+"""Tests of how the errors of a step's own functions are reported."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from dockyard import InDoubtError, RejectedError, SagaRun
+from dockyard.saga.definition import LOCAL, LocalCall, SagaCall, SagaPlan, Step, StepKind
+from dockyard.saga.log_entries import StepDone, StepFailed
+from dockyard.saga.state_machine import RunStepInstruction, SagaState
+from dockyard.saga.step_invoker import CommandContext, StepInvoker
+from dockyard.saga.timeline import saga_events
+from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
+from tests.unit.saga.step_builders import Request, command, pivot, retriable, step
+from tests.unit.saga.test_executor import running_executor
+
+RequestFunction = Callable[[SagaRun[Any]], Any]
+
+
+def with_request(original: Step, build_request: RequestFunction) -> Step:
+    return replace(original, do=replace(command(original.name), build_request=build_request))
+
+
+def raising(error: BaseException, *, after_calls: int = 0) -> RequestFunction:
+    requests = [Request()] * after_calls
+
+    def build_request(run: SagaRun[Any]) -> Request:
+        if requests:
+            return requests.pop()
+        raise error
+
+    return build_request
+
+
+async def lose_charge_response(_: SagaCall, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    result = await deliver()
+    if (context.step, context.operation) == ("charge", "do"):
+        raise InDoubtError("the response was lost")
+    return result
+
+
+def count_tracebacks(caplog: pytest.LogCaptureFixture) -> int:
+    return sum(bool(record.exc_info) for record in caplog.records)
+
+
+@pytest.mark.parametrize(
+    ("build_request", "cause"),
+    [
+        (raising(KeyError("price")), "KeyError: 'price'"),
+        (raising(TimeoutError("too late")), "TimeoutError: too late"),
+        (raising(InDoubtError("unsure")), "InDoubtError: unsure"),
+        (raising(asyncio.CancelledError("stop")), "CancelledError: stop"),
+        (lambda run: "a string", "TypeError: expected Request, got str"),
+    ],
+)
+async def test_failed_request_function_fails_the_saga_without_sending_the_step(
+    build_request: RequestFunction, cause: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    saga = SagaPlan("checkout", (step("deduct"), with_request(step("charge"), build_request)))
+    async with running_executor(sagas={"checkout": saga}) as harness:
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, 1)
+        events = [(event.description, event.detail) for event in saga_events(await harness.load("o1"))]
+
+    message = f"the request function of step charge failed with {cause}"
+    assert ("charge rejected: request-failed", message) in events
+    assert ("compensation started: request-failed", message) in events
+    assert harness.shop.calls == ["o1 deduct.do", "o1 deduct.undo"]
+    assert count_tracebacks(caplog) == 1
+
+
+@pytest.mark.parametrize(
+    ("error", "code", "tracebacks"),
+    [(KeyError("price"), "request-failed", 1), (RejectedError("too late", code="expired"), "expired", 0)],
+)
+async def test_step_is_compensated_if_it_was_sent_before_its_request_function_failed(
+    error: Exception, code: str, tracebacks: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    saga = SagaPlan("checkout", (step("deduct"), with_request(step("charge"), raising(error, after_calls=1))))
+    async with running_executor(network=lose_charge_response, sagas={"checkout": saga}) as harness:
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, 1)
+
+    assert [(state.outcome, state.undo and state.undo.code) for _, state in harness.stopped] == [("compensated", code)]
+    assert (harness.shop.action_counts["o1", "charge"], harness.shop.active_effects("o1", "charge")) == (1, 0)
+    assert count_tracebacks(caplog) == tracebacks
+
+
+@pytest.mark.parametrize(
+    ("earlier", "failing", "requests_sent"),
+    [(pivot("confirm"), retriable("charge"), 0), (step("deduct"), pivot("charge", attempts=4), 1)],
+    ids=["after the pivot", "pivot in doubt"],
+)
+async def test_failed_request_function_parks_a_saga_that_cannot_compensate(
+    earlier: Step, failing: Step, requests_sent: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    saga = SagaPlan("checkout", (earlier, with_request(failing, raising(KeyError("price"), after_calls=requests_sent))))
+    async with running_executor(network=lose_charge_response, sagas={"checkout": saga}) as harness:
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, 2)
+
+    ((_, state),) = harness.stopped
+    assert "request-failed: the request function of step charge failed with KeyError" in (state.parked or "")
+    assert not harness.shop.compensation_counts
+    assert count_tracebacks(caplog) == 1
+
+
+async def attempt(call: SagaCall, participant: FakeParticipant) -> object:
+    saga = SagaPlan("checkout", (Step("confirm", call, kind=StepKind.PIVOT),))
+    async with running_executor() as harness:
+        invoker = StepInvoker({LOCAL: participant, "shop": participant}, harness.clock, 0)
+        return await invoker.attempt(harness.instance("o1"), saga, SagaState(), RunStepInstruction("confirm", 1, 0))
+
+
+async def test_timeout_of_a_local_call_is_left_to_its_participant() -> None:
+    async def respond_late(_: SagaCall, __: CommandContext, ___: DeliverCommandCallback) -> None:
+        await asyncio.sleep(0.01)
+
+    assert await attempt(LocalCall("confirm", timeout_seconds=0.001), FakeParticipant(respond_late)) == StepDone(
+        "confirm"
+    )
+
+
+async def test_timeout_error_of_a_step_is_not_reported_as_a_missing_response() -> None:
+    async def time_out(_: SagaCall, __: CommandContext, ___: DeliverCommandCallback) -> None:
+        raise TimeoutError("the disk is slow")
+
+    entry = await attempt(command("confirm"), FakeParticipant(time_out))
+
+    assert isinstance(entry, StepFailed)
+    assert entry.message == "internal: TimeoutError: the disk is slow"
