@@ -197,9 +197,11 @@ class CommandHandler(Generic[RequestT, ResultT]):
             monotonic = unit.context.clock.monotonic
             started_at = monotonic()
             unit.after_commit(lambda: cohorts.record_batch_duration(monotonic() - started_at))
-        prefetch = self._prefetch
-        load = prefetch and (lambda part: prefetch(Transaction(unit), [queued.request for queued in part]))
+        load = self._prefetch and partial(self._load, unit)
         return list((await run_once(unit, requests, partial(self._plan, unit), load)).values())
+
+    async def _load(self, unit: UnitOfWork, group: Sequence[_CommandRequest]) -> object:
+        return self._prefetch and await self._prefetch(Transaction(unit), [queued.request for queued in group])
 
     async def _plan(
         self, unit: UnitOfWork, verdicts: Mapping[_CommandRequest, BarrierVerdict]

@@ -38,7 +38,7 @@ from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
-from dockyard.saga.definition import SagaCommand, SagaPlan, Step
+from dockyard.saga.definition import SagaCall, SagaPlan, Step
 from dockyard.saga.log import (
     ENDED,
     PARKED,
@@ -114,11 +114,11 @@ class LocalStepCommitter(Protocol):
         """The name of the saga participant that shares the saga log's database."""
         ...
 
-    async def commit(self, command: SagaCommand, context: CommandContext, log_append: LogAppendRequest) -> None:
-        """Execute a command, and append the log entries in the same transaction if it succeeds.
+    async def commit(self, call: SagaCall, context: CommandContext, log_append: LogAppendRequest) -> None:
+        """Make a call, and append the log entries in the same transaction if it succeeds.
 
         Raises:
-            Exception: If the command failed, the log refused the entries, or the commit is in doubt.
+            Exception: If the call failed, the log refused the entries, or the commit is in doubt.
         """
         ...
 
@@ -509,21 +509,11 @@ class SagaExecutor:
             case _ if operation is Operation.UNDO:
                 return None
         step = run.saga.step(name)
-        return (step, operation, entries) if self._is_local(run, step, operation) else None
+        return (step, operation, entries) if self._is_local(step, operation) else None
 
-    def _is_local(self, run: _SagaRunState, step: Step, operation: Operation) -> bool:
+    def _is_local(self, step: Step, operation: Operation) -> bool:
         """Return whether a saga step writes to the database that holds the saga log, so both can commit together."""
-        if self._committer is None:
-            return False
-        try:
-            return self._build_command(run, step, operation).participant == self._committer.participant
-        except Exception:  # noqa: BLE001  # The attempt builds the command again and reports the error.
-            return False
-
-    def _build_command(self, run: _SagaRunState, step: Step, operation: Operation) -> SagaCommand:
-        make_command = step.do if operation is Operation.DO else step.compensation
-        assert make_command is not None, f"step {step.name} has no compensation"
-        return make_command(run.instance.saga_id, run.instance.input, run.state.results)
+        return self._committer is not None and step.call_for(operation).participant == self._committer.participant
 
     async def _commit_locally(
         self, run: _SagaRunState, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]
@@ -568,13 +558,13 @@ class SagaExecutor:
         assert self._committer is not None, "a local commit requires a committer"
         if self._is_fenced_off(run):
             return False
-        context = self._invoker.build_context(run.instance, run.state, step, operation, 1)
+        context = self._invoker.build_context(run.instance, run.saga, run.state, step, operation, 1)
         log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
         run.is_committing = True
         try:
             with run.trace.attempt_span(step, operation, 1, is_remote=False), suppress(Exception):
                 # The ordinary command that follows a failure reports the error, and counts its attempts.
-                await self._committer.commit(self._build_command(run, step, operation), context, log_append)
+                await self._committer.commit(step.call_for(operation), context, log_append)
                 return True
         except asyncio.CancelledError:
             run.stale = True  # The commit continues, so the unsaved entries may get other sequence numbers.
@@ -644,9 +634,7 @@ class SagaExecutor:
         if action.delay_seconds > 0:
             await self._clock.sleep(action.delay_seconds)
         operation = Operation.DO if isinstance(action, RunStepInstruction) else Operation.UNDO
-        with run.trace.attempt_span(
-            step, operation, action.attempt, is_remote=not self._is_local(run, step, operation)
-        ):
+        with run.trace.attempt_span(step, operation, action.attempt, is_remote=not self._is_local(step, operation)):
             entry = await self._invoker.attempt(run.instance, run.saga, state, action)
         if isinstance(entry, StepFailed) and self._should_wait_for_outage(run, entry.step):
             entry = replace(entry, awaits_recovery=True)

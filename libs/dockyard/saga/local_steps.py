@@ -27,11 +27,10 @@ from dockyard.participant.barrier import (
 from dockyard.participant.results import NO_EFFECT, NewCall, Outcome, StoredResult, known_result, run_once, to_rejection
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga import decisions
-from dockyard.saga.calls import LOCAL, Decision, LocalCall
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import LOCAL, Decision, ExternalCall, LocalCall, SagaCall
 from dockyard.saga.log import LogAppendRequest, contains_nul
 from dockyard.saga.postgres_log import append_records
-from dockyard.saga.run import Failure, SagaRun
+from dockyard.saga.run import SagaRun
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.transaction import Transaction
 
@@ -60,27 +59,23 @@ class LocalStepRunner:
         self._context = context
         self._executors: dict[Hashable, Executor[_LocalWork, Outcome]] = {}
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, call: SagaCall, context: CommandContext) -> Any:
         """Run a local step, and return its result as built-in types."""
-        call, run = _unpack(command, context)
-        return await self._submit(_LocalWork(call, run)) if call.handler or call.decision else None
+        assert isinstance(call, LocalCall) and context.run is not None
+        return await self._submit(_LocalWork(call, context.run)) if call.handler or call.decision else None
 
-    async def commit(self, command: SagaCommand, context: CommandContext, log_append: LogAppendRequest) -> None:
+    async def commit(self, call: SagaCall, context: CommandContext, log_append: LogAppendRequest) -> None:
         """Run a local step, and append the log entries in the same transaction if it succeeds."""
-        await self._submit(_LocalWork(*_unpack(command, context), log_append))
+        assert isinstance(call, LocalCall) and context.run is not None
+        await self._submit(_LocalWork(call, context.run, log_append))
 
     async def _submit(self, work: _LocalWork) -> Any:
         call = work.call
         # The calls of one executor differ at most in their saga's variant, so they share a prefetch function.
         key = call.key, call.operation, call.decision, call.prefetch, call.group_commit
         if key not in self._executors:
-            self._executors[key] = Executor(self._context, call.name, _run, group_commit=call.group_commit)
-        outcome = await self._executors[key].submit(work, key=work.run.saga_id)
-        if isinstance(outcome, Exception):
-            raise outcome
-        if outcome.code:
-            raise to_rejection(outcome)
-        return outcome.result
+            self._executors[key] = Executor(self._context, call.name or call.key, _run, group_commit=call.group_commit)
+        return _to_result(await self._executors[key].submit(work, key=work.run.saga_id))
 
 
 class ExternalStepRunner:
@@ -89,16 +84,27 @@ class ExternalStepRunner:
     def __init__(self, settings: ServiceSettings) -> None:
         self._settings = settings
 
-    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+    async def execute(self, call: SagaCall, context: CommandContext) -> Any:
         """Call an external step's function, and return its result as built-in types."""
-        call, run = _unpack(command, context)
+        assert isinstance(call, ExternalCall) and context.run is not None
         # The step's own timeout applies. It counts as an outage of the outside system.
-        return await run_handler(self._settings, None, HandlerCall(call.key, partial(call.handler, run), math.inf))
+        handler_call = HandlerCall(context.step, partial(call.handler, context.run), math.inf)
+        return await run_handler(self._settings, None, handler_call)
 
 
-def _unpack(command: SagaCommand, context: CommandContext) -> tuple[Any, SagaRun[Any]]:
-    call, run = command.body
-    return call, run.failed_with(Failure(context.undo_code, context.undo_message)) if context.undo_code else run
+async def run_in_unit(unit: UnitOfWork, call: LocalCall, run: SagaRun[Any]) -> None:
+    """Run a local step at most once in the caller's unit of work. If it raises, it has had no effect."""
+    async with unit.savepoint():
+        (outcome,) = await _run(unit, [_LocalWork(call, run)])
+    _to_result(outcome)
+
+
+def _to_result(outcome: Outcome) -> Any:
+    if isinstance(outcome, Exception):
+        raise outcome
+    if outcome.code:
+        raise to_rejection(outcome)
+    return outcome.result
 
 
 async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
@@ -108,8 +114,7 @@ async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
     lost_commits = await decisions.record(unit.connection, wanted)
     outcomes: dict[_LocalWork, Outcome] = {work: lost_commits.get(work.run.saga_id, NO_EFFECT) for work in group}
     runnable = [work for work in group if work.call.handler and work.run.saga_id not in lost_commits]
-    prefetch = group[0].call.prefetch
-    load = prefetch and (lambda part: prefetch(Transaction(unit), [work.run for work in part]))
+    load = group[0].call.prefetch and partial(_load, unit)
     outcomes |= await run_once(unit, runnable, partial(_plan, unit), load)
     failed = {work for work, outcome in outcomes.items() if isinstance(outcome, Exception) or outcome.code}
     failed_commits = [work.run.saga_id for work in runnable if work in failed and work.call.decision is Decision.COMMIT]
@@ -117,6 +122,11 @@ async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
     if appends := [work.log_append for work in group if work.log_append and work not in failed]:
         await append_records(unit.connection, appends)
     return list(outcomes.values())
+
+
+async def _load(unit: UnitOfWork, group: Sequence[_LocalWork]) -> object:
+    prefetch = group[0].call.prefetch
+    return prefetch and await prefetch(Transaction(unit), [work.run for work in group])
 
 
 async def _plan(unit: UnitOfWork, verdicts: Mapping[_LocalWork, BarrierVerdict]) -> dict[_LocalWork, NewCall | Outcome]:

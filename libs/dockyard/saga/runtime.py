@@ -22,8 +22,8 @@ from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.saga import decisions
-from dockyard.saga.calls import EXTERNAL, LOCAL, Decision
 from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.definition import EXTERNAL, LOCAL, Decision
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
@@ -203,9 +203,10 @@ class CoordinatorRuntime:
         if row.decision == Decision.OPEN and row.status != ENDED:
             await decisions.record_abort(tx.connection, saga_id, failure)
             if saga.declaration.on_abort is not None:
-                run = saga.new_run(saga_id, msgspec.json.decode(row.input), {}).failed_with(failure)
+                run = saga.plan.new_run(saga_id, msgspec.json.decode(row.input), {}).failed_with(failure)
                 on_abort = partial(saga.declaration.on_abort, Transaction(tx.unit, transaction_id_of(saga_id)), run)
-                await run_handler(self.context.settings, tx.connection, HandlerCall(name_of(on_abort), on_abort))
+                call = HandlerCall(name_of(on_abort), on_abort, saga.declaration.on_abort_timeout_seconds)
+                await run_handler(self.context.settings, tx.connection, call)
             tx.after_commit(partial(self._announce_abort, saga_id, failure))
         return True
 
