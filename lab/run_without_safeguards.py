@@ -14,10 +14,9 @@ from typing import Any
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import Inbox
 from dockyard.participant.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
-from dockyard.participant.decision_log import DecisionLog
 from dockyard.participant.postgres_barrier import PostgresBarrier
 from dockyard.participant.safeguard_factories import SafeguardFactories
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import AbortSagas, TransactionOutcome
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.gcra import RateLimitDecision, RateLimitPolicy
@@ -81,7 +80,7 @@ class NullRateLimiter:
         return RateLimitDecision(policy, ahead_us=0)
 
 
-async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome]:
+async def cancel_without_logging(abort: AbortSagas, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome]:
     """Report every distributed transaction in `transaction_ids` as cancelled, without recording that decision.
 
     This deliberately unsafe replacement for the decision log lets the coordinator confirm a transaction that a

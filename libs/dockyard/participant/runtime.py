@@ -11,10 +11,10 @@ from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import AuditTrail, read_trail
 from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from dockyard.participant.hold_resolution import HoldResolution
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.participant.prepared_transactions import gid_prefix
 from dockyard.participant.retention import start_key_purge, start_transaction_purge
+from dockyard.participant.termination import HoldResolver
 
 if TYPE_CHECKING:
     from dockyard.participant.registered_action import RegisteredAction
@@ -33,7 +33,7 @@ class ParticipantRuntime:
     def __init__(self, context: ServiceContext) -> None:
         self.context = context
         self._actions: dict[str, RegisteredAction[Any, Any]] = {}
-        self.holds = HoldResolution(context, self.get_action, self.execute)
+        self.holds = HoldResolver(context, self.get_action, self.execute)
         context.add_task(self.holds.run)
         backlog = (HOLDS_BACKLOG, PREPARED_TRANSACTIONS_BACKLOG)
         context.add_task(BacklogMonitor(context.database, backlog, context.clock).run)

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from dockyard.db.connection import Connection
 from dockyard.messaging.inbox import Inbox
 from dockyard.participant.barrier import IdempotencyBarrier
-from dockyard.participant.decision_log import DecisionPolicy, cancel_durably
 from dockyard.participant.postgres_barrier import PostgresBarrier
+from dockyard.participant.termination import DecisionPolicy, cancel_durably
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker

@@ -12,7 +12,7 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import InDoubtError
 from dockyard.participant.action import Action
 from dockyard.participant.barrier import Operation
-from dockyard.participant.coordinators import CoordinatorDirectory
+from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.ids import is_sortable_id

@@ -4,6 +4,7 @@ This is the coordinator's side of the termination protocol. An undecided saga is
 decisions are returned. See docs/coordination.md.
 """
 
+import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -14,7 +15,7 @@ from dockyard.auth.grpc_rules import allow_peers
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import SECONDS_PER_DAY
 from dockyard.errors import DockyardError, InvalidRequestError
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import OUTCOME_TO_PROTO, TransactionOutcome
 from dockyard.runtime.ids import is_sortable_id, min_id_at
 from dockyard.saga.admin.types import TransactionSource
 from dockyard.saga.calls import Decision
@@ -29,11 +30,8 @@ COORDINATOR_SERVICE = coordination_pb2.DESCRIPTOR.services_by_name["CoordinatorS
 HOLD_EXPIRED = Failure("hold-expired", "a participant waited too long for the decision")
 # Participants send up to 100 ids per `Resolve` call and up to 1,000 per `ListEnded` call.
 TRANSACTIONS_MAX = 1000
-OUTCOME_TO_PROTO: Mapping[TransactionOutcome, coordination_pb2.Outcome.ValueType] = {
-    TransactionOutcome.CONFIRM: coordination_pb2.OUTCOME_CONFIRM,
-    TransactionOutcome.CANCEL: coordination_pb2.OUTCOME_CANCEL,
-    TransactionOutcome.UNDECIDED: coordination_pb2.OUTCOME_UNDECIDED,
-}
+# Less than a participant waits for the response, so that one slow abort does not withhold the other outcomes.
+ABORT_TIMEOUT_SECONDS = 3.0
 
 SELECT_DECISIONS = text("SELECT saga_id, decision, status FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(
     *text_arrays("saga_ids")
@@ -61,34 +59,10 @@ class OutcomeService:
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
         """Return the outcome of each transaction in order, after trying to abort those that are undecided."""
-        outcomes: dict[str, TransactionOutcome | None] = {**await self.get_outcomes(transaction_ids)}
+        outcomes = await self._load_outcomes(transaction_ids)
         if undecided := [key for key, outcome in outcomes.items() if outcome is TransactionOutcome.UNDECIDED]:
-            outcomes |= await self._context.safeguards.decide(self, undecided)
-        return [outcomes[transaction_id] or TransactionOutcome.UNDECIDED for transaction_id in transaction_ids]
-
-    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
-        """Return the stored outcomes. An unknown transaction is cancelled, or None if it may have been purged."""
-        async with self._context.database.read() as connection:
-            rows = await connection.execute(SELECT_DECISIONS, {"saga_ids": list(transaction_ids)})
-        stored = {saga_id: _to_outcome(decision, status) for saga_id, decision, status in rows}
-        return {
-            key: stored.get(key) or (None if self._may_be_purged(key) else TransactionOutcome.CANCEL)
-            for key in transaction_ids
-        }
-
-    async def cancel(self, transaction_id: str) -> None:
-        """Try to abort a saga. Its pivot may commit first."""
-        try:
-            async with self._context.unit() as unit:
-                is_aborted = await self._runtime.abort(Transaction(unit), transaction_id, HOLD_EXPIRED)
-        except DockyardError as error:
-            log.info("decision log: could not abort a saga", extra={"saga_id": transaction_id, "error": error.message})
-            return
-        except Exception:  # A bug in one saga's `on_abort` must not withhold the other outcomes of the request.
-            log.exception("decision log: could not abort a saga", extra={"saga_id": transaction_id})
-            return
-        if is_aborted:
-            log.warning("decision log: undecided saga aborted", extra={"saga_id": transaction_id})
+            outcomes |= await self._context.safeguards.decide(self._abort_all, undecided)
+        return [outcomes.get(transaction_id, TransactionOutcome.UNDECIDED) for transaction_id in transaction_ids]
 
     async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
         """Return those of the transactions that have no unfinished saga, including those that were purged."""
@@ -97,6 +71,34 @@ class OutcomeService:
         if self._source is not None:
             unfinished.update(await self._source.filter_unfinished(transaction_ids))
         return [transaction_id for transaction_id in transaction_ids if transaction_id not in unfinished]
+
+    async def _load_outcomes(self, transaction_ids: Sequence[str]) -> dict[str, TransactionOutcome]:
+        """Return the stored outcomes. An unknown transaction is cancelled, or omitted if it may have been purged."""
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(SELECT_DECISIONS, {"saga_ids": list(transaction_ids)})
+        presumed = {key: TransactionOutcome.CANCEL for key in transaction_ids if not self._may_be_purged(key)}
+        return presumed | {saga_id: _to_outcome(decision, status) for saga_id, decision, status in rows}
+
+    async def _abort_all(self, saga_ids: Sequence[str]) -> Mapping[str, TransactionOutcome]:
+        """Try to abort sagas, and return the outcomes that are then stored. A pivot may commit first."""
+        async with asyncio.TaskGroup() as group:
+            for saga_id in saga_ids:
+                group.create_task(self._abort(saga_id))
+        return await self._load_outcomes(saga_ids)
+
+    async def _abort(self, saga_id: str) -> None:
+        timeout_seconds = ABORT_TIMEOUT_SECONDS + self._context.settings.breakpoint_seconds
+        try:
+            async with asyncio.timeout(timeout_seconds), self._context.unit() as unit:
+                is_aborted = await self._runtime.abort(Transaction(unit), saga_id, HOLD_EXPIRED)
+        except DockyardError as error:
+            log.info("decision log: could not abort a saga", extra={"saga_id": saga_id, "error": error.message})
+            return
+        except Exception:  # An `on_abort` that fails or hangs must not withhold the other outcomes of the request.
+            log.exception("decision log: could not abort a saga", extra={"saga_id": saga_id})
+            return
+        if is_aborted:
+            log.warning("decision log: undecided saga aborted", extra={"saga_id": saga_id})
 
     def _may_be_purged(self, transaction_id: str) -> bool:
         retention_ms = round(self._context.settings.transaction_history_retention_days * SECONDS_PER_DAY * 1000)

@@ -9,7 +9,7 @@ from sqlalchemy import text
 
 from dockyard import RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
 from dockyard.errors import InvalidRequestError
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import TransactionOutcome
 from dockyard.saga import SagaStatus, builder
 from dockyard.saga.coordinator import Coordinator
 from tests.integration.coordinator.trips import TWO_ATTEMPTS, FakeParticipant, Trips
@@ -84,6 +84,18 @@ async def test_bug_in_on_abort_does_not_withhold_the_outcomes_of_other_transacti
     trips.errors["abort"] = ValueError("a bug")
 
     outcomes = await trips.outcomes.resolve([stuck, confirmed])
+
+    assert outcomes == [TransactionOutcome.UNDECIDED, TransactionOutcome.CONFIRM]
+
+
+async def test_on_abort_that_hangs_does_not_withhold_the_outcomes_of_other_transactions(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    confirmed, stuck = await trips.run("completed", trips.tcc), await trips.park_at(trips, "confirm", trips.tcc)
+    trips.pause("abort")
+
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        outcomes = await trips.outcomes.resolve([stuck, confirmed])
 
     assert outcomes == [TransactionOutcome.UNDECIDED, TransactionOutcome.CONFIRM]
 

@@ -25,11 +25,10 @@ from dockyard.participant import ExternalActionHandler, ManualActionRequiredErro
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
 from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.resilience import Deadline
 from tests.conftest import DatabaseFactory
@@ -426,7 +425,8 @@ async def test_an_expired_hold_is_resolved_through_the_coordinator(
     await visas.running.rows("UPDATE holds SET expires_at = now() - interval '1 s'")
     runtime = visas.running.context.get(ParticipantRuntime)
     runtime.context.get(CoordinatorDirectory).add("trips", FixedCoordinator(outcome))
-    assert await runtime.holds.create_resolver("trips", mode).poll() == 1
+    async with asyncio.TaskGroup() as tasks:
+        await runtime.holds.poll("trips", mode, tasks)
     assert (visas.consulate.statuses, await visas.leftovers()) == ({status: 1}, [])
 
 

@@ -1,14 +1,18 @@
 """Tests that expired holds and prepared transactions are resolved by the coordinator that created them."""
 
-from collections.abc import Collection, Sequence
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import asynccontextmanager
 
 import pytest
 
 from dockyard import ExecutionMode
+from dockyard.errors import RejectedError
+from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
-from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import CoordinatorDirectory, HoldResolver, TransactionOutcome
 from dockyard.participant.two_phase import TwoPhaseResource
 from tests.integration.edge.servers import closed_port
 from tests.integration.participant.hotels import RESERVE, Rooms, service
@@ -19,6 +23,12 @@ from tests.waiting import until
 HOLD, PREPARE = ExecutionMode.RESERVE, ExecutionMode.PREPARE
 EXPIRE_HOLDS = "UPDATE holds SET expires_at = now() - interval '1 s'"
 SELECT_PHASES = "SELECT transaction_id, phase FROM journal ORDER BY transaction_id, number"
+# More than one page of holds, which expired first and whose ids sort first.
+INSERT_STUCK_HOLDS = """
+    INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+    SELECT 'stuck-' || number, 'reserve', 'reserve', 'trips', 'reserve', '', '', now() - interval '1 h'
+      FROM generate_series(1, 120) AS number
+"""
 
 
 class FixedCoordinator:
@@ -40,7 +50,8 @@ async def poll(hotels: RunningService, mode: ExecutionMode, outcome: Transaction
     """Resolve the expired holds of the coordinator `trips`, and return the ids that it was asked about."""
     coordinator, runtime = FixedCoordinator(outcome), hotels.context.get(ParticipantRuntime)
     runtime.context.get(CoordinatorDirectory).add("trips", coordinator)
-    await runtime.holds.create_resolver("trips", mode).poll()
+    async with asyncio.TaskGroup() as tasks:
+        await runtime.holds.poll("trips", mode, tasks)
     return coordinator.requested_ids
 
 
@@ -113,3 +124,66 @@ async def test_each_hold_is_resolved_by_its_own_coordinator_while_others_are_dow
                 completions = [row for row in await hotels.rows(SELECT_PHASES) if row[1] != "try"]
 
     assert completions == [("no-1", "cancel"), ("yes-1", "confirm")]
+
+
+class PartlyUndecidedCoordinator(FixedCoordinator):
+    """A coordinator that cannot decide the transactions whose ids start with "stuck"."""
+
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
+        return [TransactionOutcome.UNDECIDED if key.startswith("stuck") else self.outcome for key in transaction_ids]
+
+
+@asynccontextmanager
+async def resolving(
+    hotels: RunningService, coordinator: FixedCoordinator, before_execute: Callable[[str], Awaitable[None]]
+) -> AsyncIterator[None]:
+    """Run a hold resolver that awaits `before_execute` with the transaction id of each of its commands."""
+    runtime = hotels.context.get(ParticipantRuntime)
+    hotels.context.get(CoordinatorDirectory).add("trips", coordinator)
+
+    async def execute(command: ActionCommand) -> object:
+        await before_execute(command.transaction_id)
+        return await runtime.execute(command)
+
+    async with asyncio.TaskGroup() as tasks:
+        resolver = tasks.create_task(HoldResolver(hotels.context, runtime.get_action, execute).run())
+        yield
+        resolver.cancel()
+
+
+async def hold_until_resolved(hotels: RunningService, transaction_id: str) -> None:
+    await hotels.execute(RESERVE, transaction_id, Rooms(), mode=HOLD, coordinator="trips", hold_timeout_ms=1)
+
+    async def is_resolved() -> bool:
+        return (transaction_id, "confirm") in await hotels.rows(SELECT_PHASES)
+
+    await until(is_resolved)
+
+
+@pytest.mark.parametrize("fault", ["undecided", "rejects", "raises", "hangs"])
+async def test_holds_that_cannot_be_resolved_do_not_block_later_ones(hotels: RunningService, fault: str) -> None:
+    async def misbehave(transaction_id: str) -> None:
+        if not transaction_id.startswith("stuck"):
+            return
+        if fault == "hangs":
+            await asyncio.Event().wait()
+        raise RejectedError("no") if fault == "rejects" else OSError("a bug")
+
+    await hotels.rows(INSERT_STUCK_HOLDS)
+    coordinator_class = PartlyUndecidedCoordinator if fault == "undecided" else FixedCoordinator
+    async with resolving(hotels, coordinator_class(TransactionOutcome.CONFIRM), misbehave):
+        await hold_until_resolved(hotels, "t1")
+        await hold_until_resolved(hotels, "t2")
+
+
+async def test_failed_confirm_is_retried(hotels: RunningService) -> None:
+    attempts: Counter[str] = Counter()
+
+    async def fail_once(transaction_id: str) -> None:
+        attempts[transaction_id] += 1
+        if attempts[transaction_id] == 1:
+            raise OSError("reset")
+
+    async with resolving(hotels, FixedCoordinator(TransactionOutcome.CONFIRM), fail_once):
+        await hold_until_resolved(hotels, "t1")
+    assert attempts == {"t1": 2}

@@ -9,10 +9,9 @@ import pytest
 from dockyard import ExecutionMode, UnavailableError
 from dockyard.db.purge import BATCH_SIZE_MAX
 from dockyard.participant.barrier import Operation
-from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.retention import KeyPurge, TransactionPurge, start_key_purge, start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.ids import sortable_id
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, reserve, walk_in

@@ -12,7 +12,7 @@ from itertools import product
 
 from dockyard import ExecutionMode
 from dockyard.participant.barrier import Operation
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import TransactionOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.calls import Decision, LocalCall, RemoteCall
 from dockyard.saga.definition import SagaPlan

@@ -11,7 +11,7 @@ from functools import cache
 from typing import NamedTuple
 
 from dockyard import ConflictError, RejectedError
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import TransactionOutcome
 from dockyard.saga.calls import Decision
 from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest, OrderStatus
 from shop.money import Money

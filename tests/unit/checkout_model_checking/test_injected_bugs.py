@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from dockyard.participant.transaction_outcome import TransactionOutcome
+from dockyard.participant.termination import TransactionOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.state_machine import ExecutorInstruction, RunStepInstruction, SagaState
