@@ -1,12 +1,12 @@
 """The audit trail of one distributed transaction at one service, built from its idempotency records.
 
 Every action, confirm and compensation leaves a timestamped row in the `barrier` table, so no separate history table is
-needed.
+needed. The same models are the REST response, and what a coordinator decodes from the gRPC response.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 from sqlalchemy import text
@@ -16,6 +16,7 @@ from dockyard.db.connection import Connection
 from dockyard.participant.barrier import Operation
 from dockyard.participant.postgres_barrier import may_be_purged_sql
 from dockyard.participant.results import NO_EFFECT, StoredResult
+from dockyard.v1 import participant_pb2
 
 ROWS_MAX = 100
 # Describe an operation that was rejected or is unfinished. Its label, such as "room reserved", would read as a success.
@@ -82,6 +83,7 @@ class AuditTrail:
     """The audit trail of one distributed transaction at one service: what the service did and what is in effect.
 
     Attributes:
+        transaction_id: The id of the distributed transaction.
         events: The actions, confirms and compensations, oldest first.
         holds: The periods in which resources were held or locked.
         active_effects: The actions that have not been compensated.
@@ -89,6 +91,7 @@ class AuditTrail:
             still be listed.
     """
 
+    transaction_id: str
     events: Sequence[TrailEvent]
     holds: Sequence[HoldInterval]
     active_effects: Sequence[ActiveEffect] = ()
@@ -178,6 +181,7 @@ async def read_trail(
     actions = [effect for effect in effects if effect.operation is Operation.DO]
     accepted = [action for action in actions if not action.is_rejected]
     return AuditTrail(
+        transaction_id=transaction_id,
         events=sorted((_to_event(effect, actions) for effect in effects), key=lambda event: event.at),
         holds=[_to_hold_interval(action, effects) for action in accepted if action.mode is not ExecutionMode.IMMEDIATE],
         active_effects=[active for action in accepted if (active := _to_active_effect(action, effects))],
@@ -224,3 +228,60 @@ def _to_hold_interval(action: _Effect, effects: Sequence[_Effect]) -> HoldInterv
     description = labels.while_prepared if action.mode is ExecutionMode.PREPARE else labels.while_held or labels.held
     end_times = [other.at for other in effects if other.step == action.step and other.operation is not Operation.DO]
     return HoldInterval(description, action.at, min(end_times, default=None))
+
+
+def trail_to_proto(trail: AuditTrail) -> participant_pb2.Trail:
+    """Convert a transaction's audit trail to its protobuf message.
+
+    A reservation or lock that has not ended gets `until_unix_ms` 0.
+    """
+    return participant_pb2.Trail(
+        events=[
+            participant_pb2.TrailEvent(
+                at_unix_ms=_unix_ms(item.at), description=item.description, step=item.step, detail=item.detail
+            )
+            for item in trail.events
+        ],
+        holds=[
+            participant_pb2.HoldInterval(
+                description=item.description,
+                since_unix_ms=_unix_ms(item.since),
+                until_unix_ms=0 if item.until is None else _unix_ms(item.until),
+            )
+            for item in trail.holds
+        ],
+        active_effects=[
+            participant_pb2.ActiveEffect(description=item.description, step=item.step, final=item.final)
+            for item in trail.active_effects
+        ],
+        purged=trail.purged,
+    )
+
+
+def trail_from_proto(transaction_id: str, message: participant_pb2.Trail) -> AuditTrail:
+    """Convert a protobuf message to a transaction's audit trail."""
+    return AuditTrail(
+        transaction_id=transaction_id,
+        events=[
+            TrailEvent(_from_unix_ms(item.at_unix_ms), item.description, item.step, item.detail)
+            for item in message.events
+        ],
+        holds=[
+            HoldInterval(
+                item.description,
+                since=_from_unix_ms(item.since_unix_ms),
+                until=_from_unix_ms(item.until_unix_ms) if item.until_unix_ms else None,
+            )
+            for item in message.holds
+        ],
+        active_effects=[ActiveEffect(item.description, item.step, item.final) for item in message.active_effects],
+        purged=message.purged,
+    )
+
+
+def _unix_ms(at: datetime) -> int:
+    return round(at.timestamp() * 1000)
+
+
+def _from_unix_ms(unix_ms: int) -> datetime:
+    return datetime.fromtimestamp(unix_ms / 1000, UTC)

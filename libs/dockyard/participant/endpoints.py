@@ -10,7 +10,7 @@ from pydantic import Field
 from dockyard.auth.routes import READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_response
+from dockyard.participant.audit_trail import AuditTrail
 from dockyard.participant.barrier import Operation
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.grpc_command_execution import OPERATIONS_FROM_PROTO
@@ -54,9 +54,8 @@ def trail_router(service: str, get_context: Callable[[], ServiceContext]) -> API
     router = APIRouter(prefix="/v1", tags=[service])
 
     @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
-    async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
+    async def get_trail(transaction_id: TransactionId) -> AuditTrail:
         """Get what this service did for a distributed transaction, including how long it held or locked resources."""
-        trail = await get_context().get(ParticipantRuntime).get_trail(transaction_id)
-        return trail_to_response(transaction_id, trail)
+        return await get_context().get(ParticipantRuntime).get_trail(transaction_id)
 
     return router

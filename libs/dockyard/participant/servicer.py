@@ -12,8 +12,7 @@ from dockyard.auth.grpc_rules import allow_services
 from dockyard.errors import InDoubtError, InvalidRequestError
 from dockyard.grpc.validation import validate_message
 from dockyard.participant.action import Action, RequestT
-from dockyard.participant.audit_trail import AuditTrail
-from dockyard.participant.audit_trail_responses import trail_to_proto
+from dockyard.participant.audit_trail import AuditTrail, trail_to_proto
 from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.grpc_command_execution import CommandExecutor, execute_batch
 from dockyard.participant.grpc_command_stream import CommandStreamHandler

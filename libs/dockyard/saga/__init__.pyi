@@ -1,4 +1,3 @@
-from .admin.types import HoldInterval as HoldInterval
 from .admin.types import OperatorActionType as OperatorActionType
 from .admin.types import OperatorRequest as OperatorRequest
 from .admin.types import StepProgress as StepProgress
@@ -6,6 +5,7 @@ from .admin.types import StepStatus as StepStatus
 from .admin.types import Timeline as Timeline
 from .admin.types import TimelineEntry as TimelineEntry
 from .admin.types import TimelineEntryKind as TimelineEntryKind
+from .admin.types import TimelineHold as TimelineHold
 from .admin.types import TransactionQuery as TransactionQuery
 from .admin.types import TransactionSource as TransactionSource
 from .admin.types import TransactionStatus as TransactionStatus

@@ -119,6 +119,7 @@ class FakeParticipant(Script):
         await self.reach("trail")
         now, effects = SystemClock().now(), self.effects[transaction_id]
         return AuditTrail(
+            transaction_id,
             [TrailEvent(now, f"{step} applied", step) for step in effects],
             [HoldInterval("room", now, None) for is_final in effects.values() if not is_final],
             [ActiveEffect(f"{step} applied", step, is_final) for step, is_final in effects.items()],

@@ -69,7 +69,7 @@ class EchoParticipant:
         return command.request
 
     async def read_trail(self, transaction_id: str) -> AuditTrail:
-        return AuditTrail([], [])
+        return AuditTrail(transaction_id, [], [])
 
 
 @pytest_asyncio.fixture

@@ -20,6 +20,7 @@ from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepKind
 from dockyard.saga.log import SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
+from dockyard.saga.timeline import SagaTarget
 from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.saga.model_checker import (
     DONE,
@@ -113,10 +114,10 @@ class AdminActionModelChecker(SagaModelChecker):
                 )
                 yield self._replace_coordinator(aborted, index, coordinator._replace(state=self._intern(notified)))
 
-    def _target(self, node: ModelCheckerNode) -> tuple[rules.SagaTarget, Decision]:
+    def _target(self, node: ModelCheckerNode) -> tuple[SagaTarget, Decision]:
         """Return the saga as an operator finds it. A local pivot commits together with the decision."""
         is_committed = self._compiled.is_abortable and node.participants[self._pivot].row == DONE
-        target = rules.SagaTarget(self._compiled, STORED, self._states[node.log])
+        target = SagaTarget(self._compiled, STORED, self._states[node.log])
         return target, Decision.COMMIT if is_committed else Decision.OPEN
 
     def _decide(
@@ -188,11 +189,11 @@ def test_no_admin_action_sequence_leaves_partial_effects(saga: CompiledSaga, bud
 Remaining = list[tuple[str, Step]]
 
 
-def _nothing_outstanding(target: rules.SagaTarget, decision: Decision) -> Remaining:
+def _nothing_outstanding(target: SagaTarget, decision: Decision) -> Remaining:
     return []
 
 
-def _outstanding_from_log_only(target: rules.SagaTarget, decision: Decision) -> Remaining:
+def _outstanding_from_log_only(target: SagaTarget, decision: Decision) -> Remaining:
     return [(step.name, step) for step in target.saga.plan.steps if not target.state.step_state(step.name).done]
 
 
@@ -209,7 +210,7 @@ def _outstanding_from_log_only(target: rules.SagaTarget, decision: Decision) -> 
 )
 def test_exploration_detects_a_close_with_outstanding_steps(
     saga: CompiledSaga,
-    list_outstanding: Callable[[rules.SagaTarget, Decision], Remaining],
+    list_outstanding: Callable[[SagaTarget, Decision], Remaining],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(rules, "_remaining_work", list_outstanding)

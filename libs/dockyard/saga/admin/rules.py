@@ -12,50 +12,19 @@ ADR 12.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from dockyard.errors import ConflictError
+from dockyard.errors import ConflictError, DockyardError
+from dockyard.participant.audit_trail import ActiveEffect, AuditTrail
 from dockyard.participant.barrier import Operation
 from dockyard.saga.admin.types import OperatorActionType, OperatorRequest
 from dockyard.saga.calls import Decision, LocalCall, RemoteCall
-from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import Step, StepKind
-from dockyard.saga.log import StoredSaga
 from dockyard.saga.log_entries import CancelRequested, ForceClosed, Resumed, Skipped
 from dockyard.saga.run import Failure
-from dockyard.saga.state_machine import SagaPhase, SagaState, fold, skippable_steps
-from dockyard.saga.timeline import describe_wait_since
+from dockyard.saga.state_machine import SagaPhase, skippable_steps
+from dockyard.saga.timeline import FORCE_CLOSED, SagaTarget
 
 COMPENSATED_BY_OPERATOR = "compensated-by-operator"
 OPERATOR_ABORT = Failure(COMPENSATED_BY_OPERATOR, "aborted by an operator")
-FORCE_CLOSED = "force-closed"
-
-
-@dataclass(frozen=True, slots=True)
-class SagaTarget:
-    """A saga as the target of an operator's action: its definition, its log and the state that follows from it."""
-
-    saga: CompiledSaga
-    stored: StoredSaga
-    state: SagaState
-
-    @classmethod
-    def of(cls, saga: CompiledSaga, stored: StoredSaga) -> "SagaTarget":
-        """Create the target from a stored saga."""
-        return cls(saga, stored, fold(record.entry for record in stored.records))
-
-    @property
-    def waits_for(self) -> str:
-        """What the saga is waiting for, and since when."""
-        return describe_wait_since(self.saga.plan, self.stored.records)
-
-    @property
-    def skippable(self) -> tuple[str, ...]:
-        """The names of the steps that an operator may skip with evidence, starting with the stuck one."""
-        plan = self.saga.plan
-        return tuple(name for name in skippable_steps(plan, self.state) if not _is_local(plan.step(name)))
-
-    def completes(self, decision: Decision) -> bool:
-        """Return whether closing the saga ends it as a success, given the decision in its row."""
-        return self.state.undo is None and (decision is Decision.COMMIT or not self.saga.is_abortable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,21 +40,21 @@ class ExpectedEffect:
 
 
 @dataclass(frozen=True, slots=True)
-class ActiveEffect:
-    """An effect that a participant has not compensated. It is not final while it is only held or prepared."""
-
-    step: str
-    description: str
-    is_final: bool
-
-
-@dataclass(frozen=True, slots=True)
 class EffectsReport:
     """A participant's active effects of a transaction, or the reason why they are unknown."""
 
     service: str
-    effects: tuple[ActiveEffect, ...] = ()
+    effects: Sequence[ActiveEffect] = ()
     unavailable_reason: str = ""
+
+    @classmethod
+    def of(cls, service: str, trail: AuditTrail | DockyardError) -> "EffectsReport":
+        """Create the report from a participant's audit trail, or from the error of fetching it."""
+        if isinstance(trail, DockyardError):
+            return cls(service, unavailable_reason=trail.message)
+        if trail.purged:
+            return cls(service, unavailable_reason="its records of this transaction have been purged")
+        return cls(service, trail.active_effects)
 
     def __str__(self) -> str:
         if self.unavailable_reason:
@@ -95,7 +64,7 @@ class EffectsReport:
     def confirms(self, expected: ExpectedEffect) -> bool:
         """Return whether the participant's records support a claim."""
         effects = [effect for effect in self.effects if expected.step in {"", effect.step}]
-        is_applied = bool(effects) and all(effect.is_final for effect in effects)
+        is_applied = bool(effects) and all(effect.final for effect in effects)
         return not self.unavailable_reason and (is_applied if expected.is_applied else not effects)
 
 
@@ -163,7 +132,9 @@ def _choose_step_to_skip(request: OperatorRequest, target: SagaTarget) -> str:
 
 
 def _require_no_outstanding_steps(target: SagaTarget, decision: Decision) -> None:
-    outstanding = ", ".join(name for name, step in _remaining_work(target, decision) if not _is_local(step))
+    outstanding = ", ".join(
+        name for name, step in _remaining_work(target, decision) if not isinstance(step.do, LocalCall)
+    )
     if outstanding:
         raise ConflictError(
             f"steps may be outstanding: {outstanding}; retry the transaction, or skip each with evidence",
@@ -230,7 +201,3 @@ def verify_evidence(expected: Sequence[ExpectedEffect], reports: Mapping[str, Ef
             code="evidence-contradicted",
             details=details,
         )
-
-
-def _is_local(step: Step) -> bool:
-    return isinstance(step.do, LocalCall)

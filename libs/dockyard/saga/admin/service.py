@@ -1,22 +1,25 @@
-"""The queries and operator actions behind the admin API.
+"""The queries and operator actions behind the admin API, and the audit log that also makes the actions idempotent.
 
 An action's saga log entry, local steps and audit log record commit in one database transaction.
 """
 
+import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
+from typing import Any
 
 from sqlalchemy import text
 
 from dockyard.db.batch_sql import text_arrays
+from dockyard.db.connection import Connection
 from dockyard.errors import ConflictError, DockyardError, IdempotencyKeyReusedError, InvalidRequestError, NotFoundError
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
+from dockyard.participant.audit_trail import AuditTrail, trail_from_proto
+from dockyard.runtime.request_context import callers_key
 from dockyard.saga import decisions
-from dockyard.saga.admin import audit_log, rules, views
-from dockyard.saga.admin.rules import EffectsReport, ExpectedEffect, SagaTarget
-from dockyard.saga.admin.step_progress import describe_steps
-from dockyard.saga.admin.trails import fetch_trails, to_effects_report
+from dockyard.saga.admin import rules
+from dockyard.saga.admin.rules import EffectsReport, ExpectedEffect
 from dockyard.saga.admin.types import (
     OperatorAction,
     OperatorActionPage,
@@ -37,8 +40,10 @@ from dockyard.saga.log_entries import AnyLogEntry, Skipped
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime, participants_of
+from dockyard.saga.timeline import SagaTarget, build_timeline, describe_steps, summarise, summarise_undeclared
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from dockyard.validation import TRANSACTION_ID
 
 UNFINISHED_STATES, ENDED_STATES = ("running", "compensating", "parked"), ("completed", "failed")
@@ -83,6 +88,31 @@ SELECT_SAGAS_OF_TRANSACTION = text(
      ORDER BY started_at
     """
 )
+
+# A concurrent request with the same key waits here until the first one ends.
+INSERT_ACTION = text(
+    """
+    INSERT INTO operator_actions
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
+            evidence, outcome, rejected, at, forced, records)
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification,
+            :evidence, :outcome, :rejected, :at, :forced, :records)
+    ON CONFLICT DO NOTHING
+    """
+)
+UPDATE_ACTION = text("UPDATE operator_actions SET step = :step, outcome = :outcome WHERE action_id = :action_id")
+
+_SELECT_ACTIONS = """
+    SELECT action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at, forced,
+           records, fingerprint FROM operator_actions
+"""
+SELECT_ACTION_BY_KEY = text(_SELECT_ACTIONS + "WHERE idempotency_key = :key AND NOT rejected")
+SELECT_ACTIONS = text(_SELECT_ACTIONS + "WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit")
+SELECT_ACTIONS_OF_TRANSACTION = text(
+    _SELECT_ACTIONS + "WHERE transaction_id = :id AND action_id < :before ORDER BY action_id DESC LIMIT :limit"
+)
+# Sorts after every action id.
+ACTION_ID_MAX = "act_~"
 
 log = get_logger(__name__)
 
@@ -135,8 +165,13 @@ class TransactionAdmin:
     async def list_actions(self, transaction_id: str, page_size: int, page_token: str) -> OperatorActionPage:
         """Return a page of the audit log, newest first, for one transaction or for all if the id is empty."""
         before = decode_page_token(page_token, "actions", transaction_id)
+        params = {"before": before or ACTION_ID_MAX, "limit": page_size + 1}
         async with self._context.database.read() as connection:
-            actions = await audit_log.list_newest(connection, transaction_id, before, page_size + 1)
+            if transaction_id:
+                rows = await connection.execute(SELECT_ACTIONS_OF_TRANSACTION, {**params, "id": transaction_id})
+            else:
+                rows = await connection.execute(SELECT_ACTIONS, params)
+        actions = [_to_action(columns) for *columns, _ in rows]
         last = actions[page_size - 1].action_id if len(actions) > page_size else ""
         return OperatorActionPage(actions[:page_size], encode_page_token(last, "actions", transaction_id))
 
@@ -153,8 +188,8 @@ class TransactionAdmin:
         participants = (
             participants_of(*(target.saga for target in sagas)) if has_saga else [*self._runtime.participants]
         )
-        trails = await fetch_trails(context, participants, transaction_id, context.settings.audit_trail_timeout_seconds)
-        timeline = views.build_timeline(context.name, own, sagas, trails, context.clock.now())
+        trails = await self._fetch_trails(participants, transaction_id, context.settings.audit_trail_timeout_seconds)
+        timeline = build_timeline(context.name, own, sagas, trails, context.clock.now())
         requested = next((target for target in sagas if target.stored.instance.saga_id == saga_id), None)
         return replace(timeline, steps=describe_steps(context.name, requested)) if requested else timeline
 
@@ -174,7 +209,7 @@ class TransactionAdmin:
             rejected = replace(draft, outcome=f"rejected: {error.code}")
             _log_action("admin action rejected", rejected)
             async with self._context.database.transaction() as connection:
-                await audit_log.store_rejection(connection, request, rejected)
+                await _insert_action(connection, request, rejected, rejected=True)
             raise
         return OperatorActionResult(action, await self._get_summary(request.transaction_id))
 
@@ -184,7 +219,7 @@ class TransactionAdmin:
         reports = await self._fetch_reports(request, target)
         draft = replace(draft, records="; ".join(map(str, reports.values())))
         async with self._context.unit() as unit:
-            if (previous := await audit_log.claim(unit.connection, request, draft)) is not None:
+            if (previous := await _claim_action(unit.connection, request, draft)) is not None:
                 return previous
             tx = Transaction(unit, transaction_id_of(request.transaction_id))
             if isinstance(target, SagaTarget):
@@ -194,7 +229,9 @@ class TransactionAdmin:
             if not request.force:
                 rules.verify_evidence(applied.expected, reports)
             action = replace(draft, step=applied.step, outcome=applied.outcome)
-            await audit_log.store_outcome(unit.connection, action)
+            await unit.connection.execute(
+                UPDATE_ACTION, {"step": action.step, "outcome": action.outcome, "action_id": action.action_id}
+            )
         _log_action("admin action executed", action)
         if isinstance(target, SagaTarget) and target.state.parked is not None:
             await self._runtime.executor.resume(request.transaction_id)
@@ -235,8 +272,27 @@ class TransactionAdmin:
             return {}
         participants = participants_of(target.saga) if isinstance(target, SagaTarget) else [*self._runtime.participants]
         transaction_id = transaction_id_of(request.transaction_id)
-        trails = await fetch_trails(self._context, participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
-        return {name: to_effects_report(name, trail) for name, trail in trails.items()}
+        trails = await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
+        return {name: EffectsReport.of(name, trail) for name, trail in trails.items()}
+
+    async def _fetch_trails(
+        self, participants: Sequence[str], transaction_id: str, timeout_seconds: float
+    ) -> Mapping[str, AuditTrail | DockyardError]:
+        """Ask the participants concurrently, and return each one's audit trail or error."""
+        request = participant_pb2.GetTrailRequest(transaction_id=transaction_id)
+
+        async def fetch(participant: str) -> AuditTrail | DockyardError:
+            client = self._context.grpc_client(participant)
+            stub = client.stub(participant_pb2_grpc.ParticipantServiceStub)
+            try:
+                response = await client.read(stub.GetTrail, request, timeout_seconds)
+            except DockyardError as error:
+                return error
+            return trail_from_proto(transaction_id, response.trail)
+
+        async with asyncio.TaskGroup() as group:
+            tasks = {participant: group.create_task(fetch(participant)) for participant in participants}
+        return {participant: task.result() for participant, task in tasks.items()}
 
     async def _load_target(self, transaction_id: str) -> SagaTarget | TransactionSummary:
         if (stored := await self._runtime.load(transaction_id)) is not None:
@@ -257,11 +313,11 @@ class TransactionAdmin:
 
     def _summarise(self, stored: StoredSaga) -> TransactionSummary:
         saga = self._runtime.sagas.get((stored.instance.saga, stored.instance.version))
-        return views.summarise(SagaTarget.of(saga, stored)) if saga else views.summarise_undeclared(stored)
+        return summarise(SagaTarget.of(saga, stored)) if saga else summarise_undeclared(stored)
 
     async def _get_summary(self, transaction_id: str) -> TransactionSummary:
         target = await self._load_target(transaction_id)
-        return self._with_age(views.summarise(target) if isinstance(target, SagaTarget) else target)
+        return self._with_age(summarise(target) if isinstance(target, SagaTarget) else target)
 
     def _with_age(self, summary: TransactionSummary) -> TransactionSummary:
         return replace(summary, age_seconds=max((self._context.clock.now() - summary.since).total_seconds(), 0.0))
@@ -309,6 +365,39 @@ async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, 
 
 def _concurrent_update_error() -> ConflictError:
     return ConflictError("the transaction was modified concurrently; check its state again", code="concurrent-update")
+
+
+async def _claim_action(
+    connection: Connection, request: OperatorRequest, draft: OperatorAction
+) -> OperatorAction | None:
+    """Insert an action and return None, or return the action that was accepted with the same key before.
+
+    Raises:
+        IdempotencyKeyReusedError: If the key was used with a different request.
+    """
+    if await _insert_action(connection, request, draft, rejected=False):
+        return None
+    *columns, fingerprint = (await connection.execute(SELECT_ACTION_BY_KEY, {"key": callers_key(request.key)})).one()
+    if fingerprint != request.fingerprint:
+        raise IdempotencyKeyReusedError("this Idempotency-Key was used with a different request; use a new key")
+    return _to_action(columns)
+
+
+async def _insert_action(
+    connection: Connection, request: OperatorRequest, action: OperatorAction, *, rejected: bool
+) -> int:
+    values = {
+        **asdict(action),
+        "key": callers_key(request.key),
+        "fingerprint": request.fingerprint,
+        "rejected": rejected,
+    }
+    return await connection.count(INSERT_ACTION, values)
+
+
+def _to_action(columns: list[Any]) -> OperatorAction:
+    action = OperatorAction(*columns)
+    return replace(action, action_type=OperatorActionType(action.action_type))
 
 
 def _log_action(message: str, action: OperatorAction) -> None:

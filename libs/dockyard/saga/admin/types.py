@@ -7,6 +7,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Literal, Protocol
 
+from dockyard.participant.audit_trail import HoldInterval
 from dockyard.transaction import Transaction
 
 TransactionStatus = Literal["running", "compensating", "parked", "ended"]
@@ -194,13 +195,10 @@ class TimelineEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class HoldInterval:
+class TimelineHold(HoldInterval):
     """A period in which a participant held a resource for a transaction. `until` is None while it is still held."""
 
-    description: str
     service: str
-    since: datetime
-    until: datetime | None
 
 
 StepStatus = Literal["waiting", "running", "done", "rejected", "failed", "unknown", "not-run"]
@@ -253,7 +251,7 @@ class Timeline:
     waits_for: str = ""
     waits_since: datetime | None = None
     entries: tuple[TimelineEntry, ...] = ()
-    holds: tuple[HoldInterval, ...] = ()
+    holds: tuple[TimelineHold, ...] = ()
     steps: tuple[StepProgress, ...] = ()
 
 
