@@ -26,7 +26,7 @@ LOAD_BATCH_SIZE_MAX = 1000
 LOCAL_KEYS_MAX = 2000
 
 
-class Subscription(Generic[T]):
+class RecordSubscription(Generic[T]):
     """The values that one record has had since a request subscribed to it."""
 
     def __init__(self) -> None:
@@ -90,7 +90,7 @@ class Watcher(Generic[T]):
         self._tracked = tracked
         self._on_remote_change = on_remote_change
         self._clock = context.clock
-        self._subscriptions: dict[str, list[Subscription[T]]] = {}
+        self._subscriptions: dict[str, list[RecordSubscription[T]]] = {}
         self._is_closed = False
         # The keys created here that no other replica has asked about. True if a broadcast was withheld.
         self._local_keys: OrderedDict[str, bool] = OrderedDict()
@@ -113,11 +113,11 @@ class Watcher(Generic[T]):
         return key in self._subscriptions
 
     @contextmanager
-    def subscribe(self, key: str) -> Iterator[Subscription[T]]:
+    def subscribe(self, key: str) -> Iterator[RecordSubscription[T]]:
         """Collect a record's changes during the block. To miss none, subscribe before reading or changing it."""
         if key not in self._local_keys:
             self.notify(key)
-        subscription: Subscription[T] = Subscription()
+        subscription: RecordSubscription[T] = RecordSubscription()
         if self._is_closed:
             subscription.close()
         self._subscriptions.setdefault(key, []).append(subscription)

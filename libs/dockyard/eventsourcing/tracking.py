@@ -41,7 +41,7 @@ class Listeners:
 
 
 @dataclass(slots=True)
-class _Change:
+class _PendingEvents:
     """The events that an aggregate has recorded since the last flush, and its newest snapshot if one is due."""
 
     aggregate: Aggregate
@@ -55,7 +55,7 @@ class _Tracked:
 
     def __init__(self) -> None:
         self.aggregates: dict[tuple[type[Aggregate], str], Any] = {}
-        self.changes: dict[type[Aggregate], dict[str, _Change]] = {}
+        self.changes: dict[type[Aggregate], dict[str, _PendingEvents]] = {}
 
 
 def add(tx: "Transaction", aggregate: Aggregate) -> None:
@@ -126,7 +126,7 @@ def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
     cls, pending = type(aggregate), take_pending(aggregate)
     previous_version = aggregate.version - len(pending)
     changes = _get_tracked(tx.unit).changes.setdefault(cls, {})
-    change = changes.setdefault(aggregate.id, _Change(aggregate, previous_version))
+    change = changes.setdefault(aggregate.id, _PendingEvents(aggregate, previous_version))
     for schema, payload in pending:
         change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version))
     if snapshots := definition_of(cls).snapshots:
@@ -149,7 +149,7 @@ async def _write_changes(unit: UnitOfWork, _items: list[None]) -> None:
         await _append(unit, cls, list(changes[cls].values()))
 
 
-async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Change]) -> None:
+async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_PendingEvents]) -> None:
     store = PostgresEventStore(unit.connection)
     requests = [AppendRequest(change.aggregate.id, change.expected_version, change.events) for change in changes]
     for change, result in zip(changes, await store.append(definition_of(cls).name, requests), strict=True):
@@ -171,7 +171,7 @@ def _on_commit(context: ServiceContext, cls: type[Aggregate], written: Sequence[
         listener(committed)
 
 
-def _conflict_error(change: _Change) -> DockyardError:
+def _conflict_error(change: _PendingEvents) -> DockyardError:
     if change.expected_version == 0:
         return _already_exists_error(change.aggregate)
     return UnavailableError(f"{change.aggregate.id} was modified concurrently; retry", code="version-conflict")

@@ -22,7 +22,7 @@ LOG_ENTRIES = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Action:
+class RepairAction:
     """An operator's action, and the fields that the admin API takes for it besides the justification."""
 
     effect: str
@@ -31,16 +31,20 @@ class Action:
 
 
 # By the kind of target and the action's name in the admin API.
-ACTIONS: Mapping[str, Mapping[str, Action]] = {
+ACTIONS: Mapping[str, Mapping[str, RepairAction]] = {
     "transaction": {
-        "retry": Action("Resumes a parked transaction at the step that failed."),
-        "skip": Action("Marks the stuck step as done or compensated, without running it.", "required", can_force=True),
-        "compensate": Action("Aborts a transaction before its point of no return, and compensates its steps."),
-        "close": Action("Ends a parked transaction without its remaining remote steps.", "optional", can_force=True),
+        "retry": RepairAction("Resumes a parked transaction at the step that failed."),
+        "skip": RepairAction(
+            "Marks the stuck step as done or compensated, without running it.", "required", can_force=True
+        ),
+        "compensate": RepairAction("Aborts a transaction before its point of no return, and compensates its steps."),
+        "close": RepairAction(
+            "Ends a parked transaction without its remaining remote steps.", "optional", can_force=True
+        ),
     },
     "message": {
-        "retry": Action("Delivers the message to its handler again."),
-        "skip": Action("Discards the message without applying it.", "required"),
+        "retry": RepairAction("Delivers the message to its handler again."),
+        "skip": RepairAction("Discards the message without applying it.", "required"),
     },
 }
 
@@ -52,7 +56,7 @@ class Selection(BaseModel):
     action: str
     targets: list[str] = Field(default=[], max_length=PAGE_SIZE)
 
-    def get_action(self) -> Action:
+    def get_action(self) -> RepairAction:
         """Return the action. Raises `InvalidRequestError` if it is unknown or has no target."""
         if self.action not in ACTIONS[self.kind]:
             raise InvalidRequestError(f"the action must be one of {', '.join(ACTIONS[self.kind])}")
@@ -139,7 +143,7 @@ async def apply(page: ConsoleRequest, confirmation: Annotated[Confirmation, Form
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class TargetResult:
     """A target, and its state or the result of an action. `is_error` means that `text` is an error message."""
 
     service: str
@@ -148,17 +152,17 @@ class Row:
     is_error: bool = False
 
 
-async def _for_each(targets: Sequence[str], call: Callable[[str, str], Awaitable[str]]) -> list[Row]:
+async def _for_each(targets: Sequence[str], call: Callable[[str, str], Awaitable[str]]) -> list[TargetResult]:
     """Call a function with the service and id of each target, a few at a time. An error affects only its row."""
     slots = asyncio.Semaphore(CONCURRENCY)
 
-    async def run(target: str) -> Row:
+    async def run(target: str) -> TargetResult:
         service, _, key = target.partition(":")
         async with slots:
             try:
-                return Row(service, key, await call(service, key))
+                return TargetResult(service, key, await call(service, key))
             except DockyardError as error:
-                return Row(service, key, f"{error.code}: {error.message}", is_error=True)
+                return TargetResult(service, key, f"{error.code}: {error.message}", is_error=True)
 
     return await asyncio.gather(*map(run, dict.fromkeys(targets)))
 
@@ -171,7 +175,7 @@ async def _describe_transaction(admin: AdminClient, service: str, transaction_id
     return f"{transaction['status']}{step}: {transaction['reason']}".removesuffix(": ")
 
 
-async def _describe_messages(admin: AdminClient, targets: Sequence[str]) -> list[Row]:
+async def _describe_messages(admin: AdminClient, targets: Sequence[str]) -> list[TargetResult]:
     found = await admin.get_all(MESSAGES_PATH, state="dead-lettered", page_size=PAGE_SIZE)
     messages = {(item["service"], item["message_id"]): item for item in found.items("messages")}
 
