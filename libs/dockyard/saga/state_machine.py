@@ -130,7 +130,7 @@ TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
 AttemptEntry = StepDone | StepRejected | StepFailed | UndoDone | UndoFailed
 
 
-class StepState(msgspec.Struct, frozen=True):
+class SagaStepState(msgspec.Struct, frozen=True):
     """The progress of one saga step, derived from the saga's log.
 
     Attributes:
@@ -163,7 +163,7 @@ class StepState(msgspec.Struct, frozen=True):
     message: str = ""
 
 
-_NOT_STARTED = StepState()
+_NOT_STARTED = SagaStepState()
 
 
 class SagaState(msgspec.Struct, frozen=True):
@@ -181,7 +181,7 @@ class SagaState(msgspec.Struct, frozen=True):
     """
 
     phase: SagaPhase = SagaPhase.RUNNING
-    steps: Mapping[str, StepState] = {}
+    steps: Mapping[str, SagaStepState] = {}
     results: Mapping[str, Any] = {}
     log_may_lag: bool = False
     undo: UndoDecided | None = None
@@ -189,7 +189,7 @@ class SagaState(msgspec.Struct, frozen=True):
     parked: str | None = None
     outcome: str | None = None
 
-    def step_state(self, step: str) -> StepState:
+    def step_state(self, step: str) -> SagaStepState:
         """Return the progress of one step of a saga by name, or the initial state if the step has no log entry."""
         return self.steps.get(step, _NOT_STARTED)
 
@@ -284,7 +284,7 @@ def _is_uncounted_attempt(phase: SagaPhase, entry: StepFailed | UndoFailed) -> b
     return waits and entry.kind is not FaultKind.IN_DOUBT
 
 
-def _next_step_state(state: SagaState, entry: AttemptEntry) -> StepState:
+def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
     before = replace(state.step_state(entry.step), unreachable=False)
     match entry:
         case StepDone():
@@ -307,7 +307,7 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> StepState:
             return replace(before, undo_failures=before.undo_failures + 1, message=message)
 
 
-def _reset_attempts(steps: Mapping[str, StepState], phase: SagaPhase) -> Mapping[str, StepState]:
+def _reset_attempts(steps: Mapping[str, SagaStepState], phase: SagaPhase) -> Mapping[str, SagaStepState]:
     """Reset the failure counts of all steps when an operator resumes a parked saga.
 
     Unless the saga is compensating, rejections are cleared too, so that a rejected retriable step is sent again.
@@ -320,7 +320,7 @@ def _reset_attempts(steps: Mapping[str, StepState], phase: SagaPhase) -> Mapping
     }
 
 
-def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, StepState]:
+def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, SagaStepState]:
     """Return a saga's step states after an operator skips a step, with the failure counts reset.
 
     The skipped step is marked as done, or as compensated if the saga is compensating.
@@ -441,13 +441,13 @@ def _can_compensate(group: StepGroup, state: SagaState) -> bool:
     return group[0].kind is StepKind.PIVOT and not in_doubt
 
 
-def _is_stuck(step: Step, step_state: StepState) -> bool:
+def _is_stuck(step: Step, step_state: SagaStepState) -> bool:
     is_exhausted = max(step_state.failures, step_state.unreachable_attempts) >= step.retry.attempts_max
     is_rejected = step_state.rejected or (step_state.rejected_in_doubt and step.compensation is not None)
     return is_rejected or (not step_state.done and is_exhausted)
 
 
-def _needs_known_outcome(step: Step, step_state: StepState) -> bool:
+def _needs_known_outcome(step: Step, step_state: SagaStepState) -> bool:
     """Return whether a step was rejected, but may be in effect and cannot be compensated."""
     return step_state.rejected_in_doubt and step.compensation is None and not step_state.done
 
@@ -468,12 +468,12 @@ def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
     return Parked(f"step {step.name} {failure}: {step_state.message or step_state.code}")
 
 
-def _do_action(step: Step, step_state: StepState) -> RunStepInstruction:
+def _do_action(step: Step, step_state: SagaStepState) -> RunStepInstruction:
     attempt = step_state.failures + step_state.unreachable_attempts + 1
     return RunStepInstruction(step.name, attempt, _delay_seconds(step.retry, step_state, attempt))
 
 
-def _delay_seconds(retry: RetryPolicy, step_state: StepState, attempt: int) -> float:
+def _delay_seconds(retry: RetryPolicy, step_state: SagaStepState, attempt: int) -> float:
     return retry.delay_seconds_max if step_state.unreachable else retry.delay_seconds(attempt)
 
 
@@ -522,6 +522,6 @@ def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:
     return step.compensation is not None and may_be_applied and not step_state.undone
 
 
-def _undo_action(step: Step, step_state: StepState) -> UndoStepInstruction:
+def _undo_action(step: Step, step_state: SagaStepState) -> UndoStepInstruction:
     attempt = step_state.undo_failures + 1
     return UndoStepInstruction(step.name, attempt, _delay_seconds(step.undo_retry, step_state, attempt))
