@@ -136,6 +136,12 @@ class Watcher(Generic[T]):
         else:
             self.notify(key)
 
+    def publish_key(self, key: str) -> None:
+        """Have every replica that watches a record read it, including this one. Use it if the new value is unknown."""
+        self._local_keys.pop(key, None)
+        self.notify(key)
+        self._receive(key)
+
     def notify(self, key: str) -> None:
         """Tell the other replicas to read a record if they watch it. The key must be short and have no whitespace."""
         self._channel.send(self._name, key)

@@ -83,6 +83,8 @@ class Aggregate:
         self._pending: list[tuple[EventSchema, bytes]] = []
         self._on_record: Callable[[Any], None] | None = None
         self._is_read_only = False
+        # True once `apply` has raised, which may have left the state half changed.
+        self._is_damaged = False
         for name in self._mutable_defaults:
             setattr(self, name, deepcopy(getattr(self, name)))
 
@@ -106,7 +108,8 @@ class Aggregate:
     def apply(self, event: Any) -> None:
         """Change the state according to one event. Subclasses implement this.
 
-        It also runs for every stored event when the aggregate is loaded, so it must have no other effect.
+        It also runs for every stored event when the aggregate is loaded, so it must have no other effect. Check
+        business rules before `record`, not here: after `apply` has raised, this object can record no more events.
         """
         raise NotImplementedError(f"{type(self).__name__} must implement `apply`")
 
@@ -116,17 +119,23 @@ class Aggregate:
         Raises:
             TypeError: If the class statement does not list the event's class in `events`, or a value in the event
                 does not match its annotation.
-            RuntimeError: If the aggregate was read from a repository, or its transaction has committed.
+            RuntimeError: If the aggregate was read from a repository, its transaction has committed, or its `apply` has
+                raised before.
         """
         if type(event) not in self._definition.events:
             raise TypeError(f"add {type(event).__name__} to `events` in the class statement of {type(self).__name__}")
+        require_undamaged(self)
         if self._is_read_only:
             raise RuntimeError(
                 f"{type(event).__name__} would not be stored: change an aggregate that came from `tx.load`"
             )
         # Serialise first: `apply` may keep a list from the event, and change it for a later event.
         encoded = self._definition.events.encode(event)
-        advance(self, event)
+        try:
+            advance(self, event)
+        except BaseException:
+            self._is_damaged = True
+            raise
         self._recorded.append(event)
         self._pending.append(encoded)
         if self._on_record is not None:
@@ -149,6 +158,25 @@ def advance(aggregate: Aggregate, event: object) -> None:
     """Apply an event without recording it."""
     aggregate.apply(event)
     aggregate.version += 1
+
+
+def is_damaged(aggregate: Aggregate) -> bool:
+    """Return whether the aggregate's `apply` has raised, so that its state may not match its events."""
+    return aggregate._is_damaged
+
+
+def require_undamaged(aggregate: Aggregate) -> None:
+    """Raise `RuntimeError` if the aggregate's `apply` has raised."""
+    if is_damaged(aggregate):
+        raise RuntimeError(
+            f"`apply` of {type(aggregate).__name__} {aggregate.id} has raised, so its state may be half changed:"
+            " get a new object from `tx.load` or the constructor, and check business rules before `record`"
+        )
+
+
+def copy_recorded_events(source: Aggregate, replacement: Aggregate) -> None:
+    """Give the replacement of a damaged aggregate the same `recorded_events`."""
+    replacement._recorded = list(source._recorded)
 
 
 def set_recorder(aggregate: Aggregate, on_record: Callable[[Any], None]) -> None:

@@ -10,9 +10,13 @@ from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import ConflictError, DockyardError, NotFoundError, UnavailableError
 from dockyard.eventsourcing.aggregate import (
     Aggregate,
+    advance,
+    copy_recorded_events,
     definition_of,
+    is_damaged,
     is_new,
     make_read_only,
+    require_undamaged,
     set_recorder,
     take_pending,
 )
@@ -38,6 +42,8 @@ class Listeners:
     def __init__(self, _context: ServiceContext) -> None:
         self.on_event: dict[type[Aggregate], Sequence[EventListener]] = {}
         self.on_commit: dict[type[Aggregate], list[CommitListener]] = {}
+        # Receives the id of an aggregate that has committed events, but whose object is damaged.
+        self.on_damaged_commit: dict[type[Aggregate], Callable[[str], None]] = {}
 
 
 @dataclass(slots=True)
@@ -61,6 +67,7 @@ class _Tracked:
 def add(tx: "Transaction", aggregate: Aggregate) -> None:
     """Track a new aggregate and the events that it has recorded so far. See `Transaction.add`."""
     cls, aggregates = type(aggregate), _get_tracked(tx.unit).aggregates
+    require_undamaged(aggregate)
     if not is_new(aggregate):
         raise ValueError(f"{cls.__name__} {aggregate.id} is not new; changes to a loaded aggregate need no `tx.add`")
     if (cls, aggregate.id) in aggregates:
@@ -89,6 +96,8 @@ async def load(tx: "Transaction", cls: type[A], aggregate_id: str, expected_vers
         raise not_found_error(cls, aggregate_id)
     if isinstance(aggregate, DockyardError):
         raise aggregate
+    if is_damaged(aggregate):
+        aggregate = await _replace_damaged(tx.unit, aggregate)
     if expected_version not in {None, aggregate.version}:
         raise ConflictError(
             f"{aggregate_id} is at version {aggregate.version}, not {expected_version}; read it again",
@@ -96,6 +105,27 @@ async def load(tx: "Transaction", cls: type[A], aggregate_id: str, expected_vers
         )
     set_recorder(aggregate, partial(_on_record, tx, aggregate))
     tx.after_commit(partial(make_read_only, aggregate))
+    return aggregate
+
+
+async def _replace_damaged(unit: UnitOfWork, damaged: A) -> A:
+    """Replace an aggregate whose `apply` has raised with one that is built from its stored and buffered events."""
+    cls, tracked = type(damaged), _get_tracked(unit)
+    change = tracked.changes.get(cls, {}).get(damaged.id)
+    is_stored = (change.expected_version if change else damaged.version) > 0
+    aggregate = (
+        (await load_aggregates(unit.connection, cls, [damaged.id]))[damaged.id] if is_stored else cls(damaged.id)
+    )
+    if isinstance(aggregate, DockyardError):
+        raise aggregate
+    if change is not None:
+        if aggregate.version != change.expected_version:
+            raise _conflict_error(change)
+        for event in change.events:
+            advance(aggregate, definition_of(cls).events.decode(event.type, event.schema_version, event.data.decode()))
+        change.aggregate = aggregate
+    copy_recorded_events(damaged, aggregate)
+    tracked.aggregates[cls, damaged.id] = aggregate
     return aggregate
 
 
@@ -163,11 +193,16 @@ async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Cha
 
 
 def _on_commit(context: ServiceContext, cls: type[Aggregate], written: Sequence[tuple[Aggregate, int]]) -> None:
+    listeners = context.get(Listeners)
     for aggregate, _ in written:
         make_read_only(aggregate)
+        if is_damaged(aggregate) and cls in listeners.on_damaged_commit:
+            listeners.on_damaged_commit[cls](aggregate.id)
     # An object that changed after this append has been written again, or has events that were rolled back.
-    committed = [aggregate for aggregate, version in written if aggregate.version == version]
-    for listener in context.get(Listeners).on_commit.get(cls, ()):
+    committed = [
+        aggregate for aggregate, version in written if aggregate.version == version and not is_damaged(aggregate)
+    ]
+    for listener in listeners.on_commit.get(cls, ()):
         listener(committed)
 
 

@@ -39,6 +39,11 @@ class AggregateWatcher(Generic[A]):
                 self._watcher.mark_local(aggregate.id)
             self._watcher.publish(aggregate.id, aggregate)
 
+    def reload(self, aggregate_id: str) -> None:
+        """Have the waiting requests read an aggregate that this replica has changed, but whose state it lacks."""
+        self._recent.pop(aggregate_id, None)
+        self._watcher.publish_key(aggregate_id)
+
     async def wait_for(self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float) -> A:
         """Return an aggregate once it satisfies `until`, or its current state after the timeout."""
         known = self._recent.get(aggregate_id)
