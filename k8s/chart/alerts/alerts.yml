@@ -54,6 +54,11 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: {{ $labels.component }} has been failing for {{ $value | humanizeDuration }}"}
+      - alert: WorkerStuck
+        expr: max by (service, worker) (dockyard_worker_stuck_seconds) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations: {summary: "{{ $labels.service }}: the worker {{ $labels.worker }} is stuck"}
       - alert: CircuitBreakerOpen
         expr: max by (service, peer) (avg_over_time(dockyard_circuit_breaker_open[2m])) > 0.5
         for: 1m

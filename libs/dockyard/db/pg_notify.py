@@ -12,7 +12,7 @@ from sqlalchemy import text
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.runtime.clock import Clock, IdGenerator, fail_on_stray_cancellation
 from dockyard.telemetry.logs import get_logger
 
 NOTIFY = text("SELECT pg_notify(:channel, words) FROM unnest(:messages) AS message (words)").bindparams(
@@ -67,8 +67,9 @@ class PgNotifyChannel:
     async def _listen_forever(self) -> None:
         while True:
             try:
-                async with self._database.read() as connection:
-                    await connection.listen(self._channel, self._on_payload)
+                with fail_on_stray_cancellation():
+                    async with self._database.read() as connection:
+                        await connection.listen(self._channel, self._on_payload)
             except UnavailableError as error:
                 log.info(
                     "notification channel: LISTEN failed; reconnecting",
@@ -90,8 +91,9 @@ class PgNotifyChannel:
                 {},
             )
             try:
-                async with self._database.read() as connection:
-                    await connection.execute(NOTIFY, {"channel": self._channel, "messages": payloads})
+                with fail_on_stray_cancellation():
+                    async with self._database.read() as connection:
+                        await connection.execute(NOTIFY, {"channel": self._channel, "messages": payloads})
             except UnavailableError as error:
                 log.info(
                     "notification channel: NOTIFY failed; tokens dropped",

@@ -5,6 +5,7 @@ finds them by index and skips locked rows. Several replicas can therefore purge 
 record partly deleted. See docs/data-retention.md.
 """
 
+import math
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
@@ -49,7 +50,10 @@ class PurgeTask:
     async def run(self) -> None:
         """Purge expired records at regular intervals until cancelled, retrying after database outages."""
         lag_registry.register(self.task_name, self.lag_seconds)
-        await retry_forever(self._purge_and_sleep, self._clock, "purging", {"purge": self.task_name})
+        # A purge may take any time. One that hangs shows as lag.
+        await retry_forever(
+            self._purge_and_sleep, self._clock, "purging", {"purge": self.task_name}, step_seconds_max=math.inf
+        )
 
     def lag_seconds(self) -> float:
         """Return the seconds by which the next deletion of expired records is overdue, or 0 if it is on schedule."""

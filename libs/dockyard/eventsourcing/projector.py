@@ -15,8 +15,8 @@ from dockyard.eventsourcing.position import START_POSITION, invalid_position_err
 from dockyard.eventsourcing.projection_lag import LagTracker
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
-from dockyard.runtime import lag_registry
-from dockyard.runtime.clock import Clock
+from dockyard.runtime import lag_registry, progress
+from dockyard.runtime.clock import Clock, fail_on_stray_cancellation
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
@@ -80,7 +80,8 @@ class Projector:
         failures = 0
         while True:
             try:
-                advanced = await self.step()
+                with progress.expect(f"projection {self._name}"), fail_on_stray_cancellation():
+                    advanced = await self.step()
             except (UnavailableError, InDoubtError) as error:
                 failures += 1
                 if failures == 1:

@@ -31,7 +31,7 @@ from dockyard.http.problem_details import (
     on_validation_error,
     problem_response,
 )
-from dockyard.runtime import lag_registry
+from dockyard.runtime import lag_registry, progress
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import (
     BACKGROUND_CONTEXT,
@@ -147,13 +147,15 @@ def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
 
     @routes.get("/readyz", summary="Check readiness")
     async def is_ready(request: Request) -> dict[str, Any]:
-        """Return the service's readiness, or 503 if it is shutting down or a dependency is unavailable.
+        """Return the service's readiness, or 503 if it is shutting down, lacks a dependency or has a stuck worker.
 
         `pid` is the id of the responding process. `stalled` maps each stalled background component to its lag in
         seconds. A stalled component does not fail the check, because the other replicas would have the same lag.
         """
         if getattr(request.app.state, "is_shutting_down", False):
             raise UnavailableError("this replica is shutting down; retry on another one", code="shutting-down")
+        if stuck := progress.stuck_workers():
+            raise UnavailableError(f"these workers are stuck: {', '.join(stuck)}; restart this replica")
         for check in readiness_checks:
             await check()
         return {"status": "ready", "pid": os.getpid(), "stalled": lag_registry.stalled_components()}

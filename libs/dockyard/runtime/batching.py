@@ -17,7 +17,8 @@ from opentelemetry import context as otel_context
 from opentelemetry import trace
 
 from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError, UnavailableError
-from dockyard.runtime.clock import SystemClock
+from dockyard.runtime import progress
+from dockyard.runtime.clock import SystemClock, fail_on_stray_cancellation
 from dockyard.runtime.request_context import BACKGROUND_CONTEXT, current_request
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import batch_context, use_context
@@ -339,7 +340,8 @@ class Batcher(Generic[C, R]):
     async def _try_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | BaseException] | None:
         """Run a batch and return one outcome per item, or None if it must be split to find the failing item."""
         try:
-            return await self._call_handler(batch)
+            with progress.expect(f"batch {self.name}"), fail_on_stray_cancellation():
+                return await self._call_handler(batch)
         except (UnavailableError, InDoubtError) as error:
             return [error] * len(batch)
         except Exception as error:  # noqa: BLE001  (one poison item must not fail the rest of its batch)

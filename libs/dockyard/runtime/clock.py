@@ -3,6 +3,8 @@
 import asyncio
 import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Protocol
 
@@ -59,6 +61,25 @@ def raise_if_cancelled() -> None:
     task = asyncio.current_task()
     if task is not None and task.cancelling():
         raise asyncio.CancelledError
+
+
+class StrayCancellationError(Exception):
+    """An error for a `CancelledError` in a task that was not cancelled, as after awaiting a cancelled future."""
+
+
+@contextmanager
+def fail_on_stray_cancellation() -> Iterator[None]:
+    """Turn a `CancelledError` in the block into `StrayCancellationError`, unless the current task was cancelled.
+
+    A `TaskGroup` ignores a child that ends with `CancelledError`, so the task would otherwise stop without a trace.
+    """
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        raise StrayCancellationError("an awaited task or future was cancelled") from error
 
 
 class IdGenerator:

@@ -74,6 +74,9 @@ REQUESTS_REJECTED = Counter(
 BACKGROUND_TASK_RESTARTS = Counter(
     names.METRIC_BACKGROUND_TASK_RESTARTS, "Restarts of a background task after it failed or returned", ("task",)
 )
+WORKER_STUCK_SECONDS = Gauge(
+    names.METRIC_WORKER_STUCK_SECONDS, "Seconds by which the worker's current round is over its limit", ("worker",)
+)
 PURGED_ROWS = Counter(names.METRIC_PURGED_ROWS, "Records deleted after their retention period", ("component",))
 
 

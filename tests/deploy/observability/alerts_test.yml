@@ -87,6 +87,18 @@ tests:
       - {alertname: BackgroundTaskFailing, eval_time: 5m, exp_alerts: []}
       - {alertname: ParkedItemsPresent, eval_time: 5m, exp_alerts: []}
 
+  - name: a stuck worker
+    interval: 1m
+    input_series:
+      - {series: 'dockyard_worker_stuck_seconds{service="order", worker="publishing order"}', values: "0 10 70 130 0"}
+    alert_rule_test:
+      - alertname: WorkerStuck
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, service: order, worker: publishing order}
+            exp_annotations: {summary: "order: the worker publishing order is stuck"}
+      - {alertname: WorkerStuck, eval_time: 4m, exp_alerts: []}
+
   - name: an open circuit breaker, an exhausted pool and clock skew
     interval: 1m
     input_series:

@@ -1,0 +1,100 @@
+"""Tests that a worker that is stuck, or stopped by a stray cancellation, does not go unnoticed."""
+
+import asyncio
+from collections.abc import Sequence
+
+import httpx
+import pytest
+from fastapi import APIRouter
+
+from dockyard.errors import UnavailableError
+from dockyard.http.app import create_app
+from dockyard.runtime import progress
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import StrayCancellationError, SystemClock
+from dockyard.runtime.retry_loop import retry_forever
+from dockyard.telemetry import metrics, names
+from tests.fakes.manual_clock import ManualClock
+from tests.simulation.fake_participant import run_until_idle
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> ManualClock:
+    clock = ManualClock()
+    monkeypatch.setattr(progress, "_monotonic", clock.monotonic)
+    return clock
+
+
+async def get_readiness() -> httpx.Response:
+    transport = httpx.ASGITransport(create_app("trips", "Trips.", APIRouter()))
+    async with httpx.AsyncClient(transport=transport, base_url="http://trips") as http:
+        return await http.get("/readyz")
+
+
+async def test_stuck_loop_fails_readiness_and_shows_in_the_metric(clock: ManualClock) -> None:
+    async def hang() -> None:
+        await asyncio.Event().wait()
+
+    async with asyncio.TaskGroup() as group:
+        worker = group.create_task(retry_forever(hang, clock, "consuming", {"group": "hotels-trips"}))
+        await run_until_idle()
+        clock.advance(progress.ROUND_SECONDS_MAX + 5)
+        response = await get_readiness()
+        labels = {"worker": "consuming hotels-trips"}
+        seconds = metrics.REGISTRY.get_sample_value(names.METRIC_WORKER_STUCK_SECONDS, labels)
+        worker.cancel()
+    assert (response.status_code, seconds) == (503, 5)
+    assert "consuming hotels-trips" in response.text
+    assert (await get_readiness()).status_code == 200
+
+
+async def test_loop_that_keeps_failing_in_an_outage_is_not_stuck(clock: ManualClock) -> None:
+    async def fail() -> None:
+        raise UnavailableError("the database is down")
+
+    async with asyncio.TaskGroup() as group:
+        worker = group.create_task(retry_forever(fail, clock, "publishing", {}))
+        await run_until_idle()
+        clock.advance(10 * progress.ROUND_SECONDS_MAX)
+        stuck = progress.stuck_workers()
+        worker.cancel()
+    assert not stuck
+
+
+async def test_each_handler_extends_the_limit_by_its_timeout(clock: ManualClock) -> None:
+    with progress.expect("worker", 10):
+        for _ in range(3):
+            progress.report_progress(600)
+            clock.advance(600)
+            assert not progress.stuck_workers()
+        clock.advance(11)
+        assert progress.stuck_workers() == {"worker": 1}
+
+
+async def test_stuck_batch_is_reported(clock: ManualClock) -> None:
+    async def outlast_the_limit(items: Sequence[int]) -> list[list[str]]:
+        clock.advance(progress.ROUND_SECONDS_MAX + 1)
+        return [list(progress.stuck_workers())]
+
+    assert await Batcher("saga log", outlast_the_limit).submit(1) == ["batch saga log"]
+
+
+async def test_stray_cancellation_fails_the_loop_and_its_task_group() -> None:
+    async def await_cancelled_future() -> None:
+        raise asyncio.CancelledError
+
+    with pytest.raises(ExceptionGroup) as raised:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(retry_forever(await_cancelled_future, SystemClock(), "consuming", {}))
+    assert raised.group_contains(StrayCancellationError)
+
+
+async def test_stray_cancellation_fails_only_its_own_item_of_a_batch() -> None:
+    async def handle(items: Sequence[int]) -> Sequence[int]:
+        if 2 in items:
+            raise asyncio.CancelledError
+        return items
+
+    batcher = Batcher("test", handle)
+    first, second, third = await asyncio.gather(*map(batcher.submit, (1, 2, 3)), return_exceptions=True)
+    assert (first, type(second), third) == (1, StrayCancellationError, 3)
