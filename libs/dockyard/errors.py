@@ -2,6 +2,7 @@
 
     DockyardError
     ├── InvalidRequestError              The request is malformed. Correct it.
+    │   └── PayloadTooLargeError         A request, result or event is over its size limit. Make it smaller.
     ├── UnauthenticatedError             The credentials are missing or invalid. Get a new token.
     ├── PermissionDeniedError            The caller may not do this. Do not retry.
     ├── NotFoundError                    The resource does not exist. Do not retry.
@@ -35,6 +36,7 @@ __all__ = [
     "LockTimeoutError",
     "NotFoundError",
     "OverloadedError",
+    "PayloadTooLargeError",
     "PermissionDeniedError",
     "RateLimitedError",
     "RejectedError",
@@ -90,6 +92,12 @@ class InvalidRequestError(DockyardError):
     def __init__(self, message: str, *, fields: Mapping[str, str] = _NO_DETAILS, **kwargs: Any) -> None:
         super().__init__(message, **kwargs)
         self.fields: Mapping[str, str] = dict(fields)
+
+
+class PayloadTooLargeError(InvalidRequestError):
+    """An error for a request, result or event that is over its size limit. The message gives the size and the limit."""
+
+    default_code = "payload-too-large"
 
 
 class UnauthenticatedError(DockyardError):

@@ -12,9 +12,15 @@ import pydantic
 from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
 
-from dockyard.errors import InvalidRequestError
+from dockyard.errors import InvalidRequestError, PayloadTooLargeError
 
 T = TypeVar("T")
+
+# The limit for one encoded request, result or event. Unrelated payloads share messages, batches and transactions.
+PAYLOAD_BYTES_MAX = 256 * 1024
+# The limit for one value in the saga log. It is higher because a protobuf message grows when it is converted to JSON.
+SAGA_VALUE_BYTES_MAX = 1024 * 1024
+ERROR_TEXT_LENGTH_MAX = 1000
 
 
 class Codec(Generic[T]):
@@ -104,6 +110,33 @@ class Codec(Generic[T]):
 def codec_for(payload_type: type[Any] | None) -> Codec[Any]:
     """Return the shared codec of a type."""
     return Codec(payload_type)
+
+
+def check_size(data: bytes, description: str, bytes_max: int = PAYLOAD_BYTES_MAX) -> bytes:
+    """Return an encoded payload if it is within the size limit.
+
+    Args:
+        data: The encoded payload.
+        description: Names the payload in the error, such as "the result of reserve-room".
+        bytes_max: The limit. Defaults to 256 KiB.
+
+    Raises:
+        PayloadTooLargeError: If the payload is larger.
+    """
+    if len(data) > bytes_max:
+        raise PayloadTooLargeError(
+            f"{description} has {len(data)} bytes, but the limit is {bytes_max}; store the data and pass its id instead"
+        )
+    return data
+
+
+def to_safe_text(value: object, length_max: int = ERROR_TEXT_LENGTH_MAX) -> str:
+    """Convert part of an error to text that PostgreSQL and protobuf accept, with at most `length_max` characters.
+
+    NUL characters and lone surrogates become backslash escapes. Text that was cut ends in "...".
+    """
+    text = str(value)[: length_max + 1].encode(errors="backslashreplace").decode().replace("\0", r"\0")
+    return text if len(text) <= length_max else text[: length_max - 3] + "..."
 
 
 def contains_set(annotation: Any, parents: tuple[Any, ...] = ()) -> bool:

@@ -5,6 +5,9 @@ from datetime import datetime
 import msgspec
 from opentelemetry.trace import INVALID_SPAN, Span
 
+# The limit for an event's key in UTF-8. A consumer's retry queue has an index on it, which cannot hold long values.
+KEY_BYTES_MAX = 1024
+
 
 class OutgoingEvent(msgspec.Struct, frozen=True):
     """An event that a service adds to its outbox for publication to the message broker.

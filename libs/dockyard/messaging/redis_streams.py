@@ -3,6 +3,7 @@
 An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 4.
 """
 
+import hashlib
 import secrets
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -13,7 +14,7 @@ from redis.exceptions import ResponseError
 
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.messaging.broker import BrokerStreamInfo
-from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+from dockyard.messaging.event_envelopes import KEY_BYTES_MAX, DeliveredEvent, OutgoingEvent
 from dockyard.messaging.stream_partitioning import topic_of
 from dockyard.runtime.redis_client import check_server, describe_server, is_misconfiguration, open_redis
 from dockyard.telemetry.logs import get_logger
@@ -25,6 +26,8 @@ BLOCK_SECONDS_MAX = 10.0
 RETAINED_ENTRIES = 100
 # Lua numbers are doubles. A stream with an entry ID beyond this limit was not written by a relay.
 ENTRY_NUMBER_MAX = 2**53
+# A longer value is not a time in Unix milliseconds, and `int` refuses very long ones.
+TIMESTAMP_DIGITS_MAX = 16
 
 # Key prefixes, to be formatted with the namespace. A stream's metadata is a hash with its writer, the offset up to
 # which it is trimmed, the offset of each consumer group, and the newest requested and confirmed verification.
@@ -302,11 +305,25 @@ def _flatten_entries(entries: Any) -> Any:
     )
 
 
+def _decode_attribute(stream: str, number: int, name: bytes, fields: Mapping[bytes, bytes]) -> str:
+    """Decode an entry's attribute. One that is too long for the retry queue is cut, and a hash keeps it distinct."""
+    text = _decode(fields.get(name, b""))
+    encoded = text.encode()
+    if len(encoded) <= KEY_BYTES_MAX:
+        return text
+    extra = {"stream": stream, "number": number, "attribute": name.decode(), "bytes": len(encoded)}
+    log.warning("consumer shortened an attribute of a malformed stream entry", extra=extra)
+    return f"{encoded[: KEY_BYTES_MAX // 2].decode(errors='ignore')}...{hashlib.sha256(encoded).hexdigest()}"
+
+
 def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> DeliveredEvent:
-    event_id, event_type, source, subject, time, traceparent = [_decode(fields.get(name, b"")) for name in _ATTRIBUTES]
+    event_id, event_type, source, subject, time, traceparent = [
+        _decode_attribute(stream, number, name, fields) for name in _ATTRIBUTES
+    ]
     data = fields.get(b"data", b"")
     added_ms = fields.get(b"added", b"")
-    age_seconds = max(now_ms - int(added_ms), 0) / 1000 if added_ms.isdigit() else 0.0
+    has_timestamp = added_ms.isdigit() and len(added_ms) <= TIMESTAMP_DIGITS_MAX
+    age_seconds = max(now_ms - int(added_ms), 0) / 1000 if has_timestamp else 0.0
     return DeliveredEvent(
         event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, age_seconds
     )

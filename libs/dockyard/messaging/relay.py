@@ -27,8 +27,9 @@ from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import batch_context, record_error, use_context
 
-# Maximum number of events per stream in one publish request. Limits it to a few hundred kilobytes.
+# Maximum number of events per stream in one publish request, and the size of their data at which no more are added.
 BATCH_SIZE_MAX = 200
+BATCH_BYTES_MAX = 1024 * 1024
 # Maximum number of events numbered in one transaction.
 NUMBERING_BATCH_SIZE_MAX = 1000
 # Delay after publishing, so that a busy relay sends a few dozen events per batch.
@@ -71,7 +72,10 @@ ASSIGN_NUMBERS = text("SELECT assign_outbox_numbers(:limit)")
 SELECT_NEXT_EVENTS = text(
     """
     SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
-      FROM next_outbox_batch(:limit, :streams, :afters, :uptos)
+      FROM (SELECT *, sum(octet_length(data)) OVER (PARTITION BY stream ORDER BY number) AS total_bytes
+              FROM next_outbox_batch(:limit, :streams, :afters, :uptos)) AS next
+     WHERE total_bytes - octet_length(data) < :bytes_max
+     ORDER BY stream, number
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))
 
@@ -356,6 +360,8 @@ class OutboxRelay:
             self._last_published.update(last_numbers)
         for stream in published:
             metrics.EVENTS_PUBLISHED.labels(topic_of(stream)).inc(len(batches[stream][1]))
+        if sum(len(event.data) for event in events) >= BATCH_BYTES_MAX:
+            self.wake()  # A batch may have been cut short.
         return len(events)
 
     async def _load_next_batches(self) -> Mapping[str, tuple[int, Sequence[OutgoingEvent]]]:
@@ -371,8 +377,9 @@ class OutboxRelay:
             for stream, end in self._last_published.items()
         ]
         params = {"streams": list(self._last_published), "afters": list(self._last_published.values()), "uptos": uptos}
+        limits = {"limit": NUMBERING_BATCH_SIZE_MAX, "bytes_max": BATCH_BYTES_MAX}
         async with self._database.read() as connection:
-            rows = await connection.execute(SELECT_NEXT_EVENTS, params | {"limit": NUMBERING_BATCH_SIZE_MAX})
+            rows = await connection.execute(SELECT_NEXT_EVENTS, params | limits)
         batches: dict[str, tuple[int, list[OutgoingEvent]]] = {}
         for stream, number, *event in rows:
             after, events = batches.setdefault(stream, (self._last_published[stream], []))

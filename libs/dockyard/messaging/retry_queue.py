@@ -11,6 +11,7 @@ from sqlalchemy import BigInteger, Boolean, Integer, Text, bindparam, text
 from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.payloads import to_safe_text
 
 _GROUP = bindparam("consumer_group", type_=Text)
 _ROW_ID = bindparam("message_id", type_=BigInteger)
@@ -95,7 +96,7 @@ class RetryQueue:
                 INSERT_MESSAGES,
                 {
                     "consumer_group": self._group,
-                    "error": error[:ERROR_LENGTH_MAX],
+                    "error": to_safe_text(error, ERROR_LENGTH_MAX),
                     "parked": dead_lettered,
                     "event_ids": [delivery.id for delivery in deliveries],
                     "types": [delivery.type for delivery in deliveries],
@@ -140,5 +141,5 @@ class RetryQueue:
 
     async def record_failure(self, row_id: int, error: str, failures_max: int) -> bool:
         """Record a non-transient failure of a retried message, and return whether it has become a dead letter."""
-        params = {"message_id": row_id, "error": error[:ERROR_LENGTH_MAX], "failures_max": failures_max}
+        params = {"message_id": row_id, "error": to_safe_text(error, ERROR_LENGTH_MAX), "failures_max": failures_max}
         return bool(await self._connection.scalar(RECORD_FAILURE, params))

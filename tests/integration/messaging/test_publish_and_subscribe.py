@@ -10,8 +10,17 @@ from google.protobuf.wrappers_pb2 import StringValue
 from pydantic import BaseModel
 from sqlalchemy import text
 
-from dockyard import RejectedError, Service, ServiceSettings, Topic, Transaction
+from dockyard import (
+    InvalidRequestError,
+    PayloadTooLargeError,
+    RejectedError,
+    Service,
+    ServiceSettings,
+    Topic,
+    Transaction,
+)
 from dockyard.db import Connection
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.telemetry.tracing import current_traceparent, parse_trace_id, restore_context, use_context
 from tests.event_delivery import deliver
 from tests.integration.messaging.conftest import ServiceFactory
@@ -163,3 +172,61 @@ async def test_deferred_writes_of_a_batch_reach_their_writer_together(system: Sy
     async with system.running():
         await deliver(system.hotels, TRIPS, ("a", TripConfirmed(number=1)), ("b", TripConfirmed(number=2)))
     assert calls == [[1, 2]]
+
+
+@pytest.mark.parametrize(
+    ("key", "size", "error"),
+    [
+        ("a", 5_000_000, PayloadTooLargeError),
+        ("a\0b", 1, InvalidRequestError),
+        ("\ud800", 1, InvalidRequestError),
+        ("\N{SNOWMAN}" * 1000, 1, InvalidRequestError),
+    ],
+    ids=["huge event", "NUL", "surrogate", "long key"],
+)
+async def test_huge_event_or_odd_key_is_refused_alone(
+    system: System, key: str, size: int, error: type[Exception]
+) -> None:
+    system.hotels.subscribe(TRIPS, StringValue)(system.record)
+    async with system.running():
+        async with system.trips.transaction() as tx:
+            with pytest.raises(error):
+                tx.publish(TRIPS, StringValue(value="x" * size), key=key)
+            tx.publish(TRIPS, StringValue(value="healthy"), key="b")
+        await system.wait_for(1)
+    assert system.committed == [("b", StringValue(value="healthy"))]
+
+
+async def test_large_events_are_published_in_batches_of_limited_size(
+    system: System, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    batch_sizes, publish = [], RedisStreamsBroker.publish
+
+    async def measure(broker: RedisStreamsBroker, batches: Any) -> Any:
+        batch_sizes.append(sum(len(event.data) for _, events in batches.values() for event in events))
+        return await publish(broker, batches)
+
+    monkeypatch.setattr(RedisStreamsBroker, "publish", measure)
+    system.hotels.subscribe(TRIPS, StringValue)(system.record)
+    events = [("a", StringValue(value=f"{number} {'x' * 100_000}")) for number in range(40)]
+    async with system.running():
+        await system.publish(*events)
+        await system.wait_for(len(events))
+    assert system.committed == events
+    assert max(batch_sizes) < 1_500_000
+
+
+@pytest.mark.parametrize("message", ["a\0b", "\ud800"], ids=["NUL", "surrogate"])
+async def test_handler_error_that_postgres_cannot_store_does_not_block_other_events(
+    system: System, message: str
+) -> None:
+    @system.hotels.subscribe(TRIPS, TripConfirmed)
+    async def handle(tx: Transaction, event: TripConfirmed) -> None:
+        if tx.id == "poison":
+            raise ValueError(message)
+        await system.record(tx, event)
+
+    async with system.running():
+        await system.publish(("poison", TripConfirmed(number=1)), ("healthy", TripConfirmed(number=2)))
+        await system.wait_for(1)
+        assert "poison" in await query(system.hotels, "SELECT subject FROM deferred_messages")

@@ -1,0 +1,17 @@
+"""Tests that a malformed Redis stream entry becomes an event that the retry queue can store."""
+
+from dockyard.messaging.event_envelopes import KEY_BYTES_MAX
+from dockyard.messaging.redis_streams import _parse_deliveries
+
+
+def test_entry_with_an_absurd_timestamp_does_not_fail_the_read() -> None:
+    entries = [(b"1-0", {b"id": b"a", b"added": b"9" * 5000}), (b"2-0", {b"id": b"b", b"added": b"1000"})]
+    events = _parse_deliveries([(b"trips:trips:0", entries)], "", 3000)
+    assert [event.age_seconds for event in events] == [0, 2]
+
+
+def test_huge_keys_are_shortened_and_stay_distinct() -> None:
+    entries = [(b"1-0", {b"subject": b"\xff" * 100_000 + suffix}) for suffix in (b"a", b"b")]
+    first, second = _parse_deliveries([(b"trips:trips:0", entries)], "", 0)
+    assert first.subject != second.subject
+    assert len(first.subject.encode()) <= KEY_BYTES_MAX
