@@ -8,6 +8,7 @@ import msgspec
 from opentelemetry import trace
 
 from dockyard.errors import DockyardError, InDoubtError, RejectedError
+from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
@@ -89,11 +90,12 @@ class StepInvoker:
             result = await self._call(instance, state, step, step.do, context)
         except RejectedError as rejection:
             self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
-            return StepRejected(step.name, rejection.code, _escape_nul(rejection.message), rejection.is_stored)
+            code, message = to_safe_text(rejection.code), to_safe_text(rejection.message)
+            return StepRejected(step.name, code, message, rejection.is_stored)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
-            return StepFailed(step.name, attempt, kind, _escape_nul(message))
+            return StepFailed(step.name, attempt, kind, to_safe_text(message))
         return StepDone(step.name, result)
 
     async def _undo(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyLogEntry:
@@ -104,7 +106,7 @@ class StepInvoker:
             result = await self._call(instance, state, step, step.compensation, context)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.undo", error, started_at)
-            return UndoFailed(step.name, attempt, _escape_nul(f"{error.code}: {error.message}"), kind)
+            return UndoFailed(step.name, attempt, to_safe_text(f"{error.code}: {error.message}"), kind)
         return UndoDone(step.name, result)
 
     async def _call(
@@ -171,11 +173,8 @@ class StepInvoker:
 
 
 def _to_storable(result: Any) -> Any:
-    """Convert a result to built-in types. It fails the attempt if every write of its log entry would fail."""
+    """Convert a result to built-in types. It fails the attempt if the saga log cannot or should not store it."""
+    check_size(msgspec.json.encode(result), "the result", SAGA_VALUE_BYTES_MAX)
     if contains_nul(result):
         raise InDoubtError("the result has a NUL character, which the saga log cannot store", code="invalid-result")
     return msgspec.to_builtins(result)
-
-
-def _escape_nul(message: str) -> str:
-    return message.replace("\0", r"\0")
