@@ -14,7 +14,6 @@ from dockyard import Action, DockyardError, Service, ServiceContext
 from dockyard.grpc.client import create_channel
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.runtime.clock import Clock
@@ -43,14 +42,11 @@ class RunningService:
         transaction_id: str,
         request: Any = None,
         operation: Operation = Operation.DO,
-        *,
-        wait_for_locks: bool = True,
         **fields: Any,
     ) -> Any:
         """Execute a command as a coordinator would. `fields` are those of `ActionCommand`, such as `mode`."""
         command = ActionCommand(action, transaction_id, operation, request, **fields)
-        options = CommandOptions(wait_for_locks=wait_for_locks)
-        return await self.context.get(ParticipantRuntime).execute(command, options)
+        return await self.context.get(ParticipantRuntime).execute(command)
 
     async def rows(self, query: str, *values: Any) -> list[tuple[Any, ...]]:
         """Run a statement on a separate connection, and return its rows."""
@@ -101,6 +97,7 @@ async def run_service(
     **settings: Any,
 ) -> AsyncIterator[RunningService]:
     """Run a service on the migrated database at `url`, such as `await make_database("x", service.migrations)`."""
+    settings.setdefault("batch_response_timeout_seconds", 10)  # The maximum, so that a slow machine changes no result.
     values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **AUTH_SETTINGS | settings)
     headers = bearer("ada", "staff", "operator")
     async with (

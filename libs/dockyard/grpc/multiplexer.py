@@ -6,7 +6,7 @@ replica, so a small pool of streams is used round robin and renewed regularly. S
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context
 from typing import Any
 
@@ -18,6 +18,11 @@ from dockyard.grpc.errors import from_rpc_error
 STREAM_POOL_SIZE = 2
 # An older stream accepts no new commands, so that load moves to new replicas and away from stopping ones.
 STREAM_LIFETIME_SECONDS = 10.0
+# A retired stream stays open until its slow commands have finished. At this number no further stream is retired, so
+# that two multiplexers on one connection stay below the server's limit of streams.
+RETIRED_STREAMS_MAX = 4
+# The size at which a batch of commands or results is split. It is well below the size limits of both peers.
+MESSAGE_TARGET_BYTES = 1024 * 1024
 # The suggested retry delay for a command that the server is still processing.
 IN_PROGRESS_RETRY_AFTER_SECONDS = 0.25
 
@@ -32,6 +37,18 @@ class StreamLostError(InDoubtError):
     """
 
     default_code = "stream-lost"
+
+
+def split_by_size(messages: Sequence[Any]) -> Iterator[slice]:
+    """Split protobuf messages into one or more runs, each with a single message or at most `MESSAGE_TARGET_BYTES`."""
+    start = total_bytes = 0
+    for index, message in enumerate(messages):
+        size = message.ByteSize()
+        if index > start and total_bytes + size > MESSAGE_TARGET_BYTES:
+            yield slice(start, index)
+            start, total_bytes = index, 0
+        total_bytes += size
+    yield slice(start, len(messages))
 
 
 class _PendingBatchResults:
@@ -59,14 +76,22 @@ class GrpcCommandMultiplexer:
         self._open_stream = open_stream
         self._request_type = request_type
         self._streams: deque[_MultiplexedStream] = deque()
+        self._retired: list[_MultiplexedStream] = []
 
-    async def execute(self, commands: Sequence[Any], timeout_seconds: float) -> tuple[Sequence[Any], int]:
+    async def execute(
+        self, commands: Sequence[Any], timeout_seconds: float, late_timeout_seconds: float = 0.0
+    ) -> tuple[Sequence[Any], int]:
         """Send a batch of commands on one of the pooled gRPC streams and wait for their results.
+
+        Args:
+            commands: The command messages. A large batch is sent in several requests.
+            timeout_seconds: How long to wait until each command has a result or is reported as pending.
+            late_timeout_seconds: How long to wait for the result of a pending command, if that is longer.
 
         Returns:
             The results in the order of the commands, and the server's response time in Unix milliseconds. A command
-                that the server reports as pending has a future in place of its result. That future has the same
-                deadline and can fail with the same errors.
+                that the server reports as pending has a future in place of its result. That future can fail with the
+                same errors.
 
         Raises:
             UnavailableError: If the commands were certainly not sent.
@@ -76,9 +101,9 @@ class GrpcCommandMultiplexer:
         stream, batch = self._next_stream(), _PendingBatchResults(len(commands))
         first = stream.send(commands, batch)
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + timeout_seconds
+        sent_at = loop.time()
         try:
-            async with asyncio.timeout_at(deadline):
+            async with asyncio.timeout_at(sent_at + timeout_seconds):
                 await batch.done
         except TimeoutError:
             raise InDoubtError("the service did not respond in time", code="grpc-deadline-exceeded") from None
@@ -89,19 +114,24 @@ class GrpcCommandMultiplexer:
         finally:
             stream.abandon(range(first, first + len(commands)), batch)
         for future in batch.late_results.values():
-            loop.call_at(deadline, _time_out, future)
+            loop.call_at(sent_at + max(timeout_seconds, late_timeout_seconds), _time_out, future)
         return batch.results, batch.responded_at_unix_ms
 
     def _next_stream(self) -> "_MultiplexedStream":
         now = asyncio.get_running_loop().time()
-        while self._streams and not self._streams[0].is_accepting(now):
-            self._streams.popleft().close()
+        self._retired = [stream for stream in self._retired if not stream.has_ended]
+        while self._streams and self._should_retire(self._streams[0], now):
+            self._retired.append(self._streams.popleft())
+            self._retired[-1].close()
         if len(self._streams) < STREAM_POOL_SIZE:
             self._streams.appendleft(
                 _MultiplexedStream(self._open_stream(), self._request_type, now + STREAM_LIFETIME_SECONDS)
             )
         self._streams.rotate(-1)
         return self._streams[-1]
+
+    def _should_retire(self, stream: "_MultiplexedStream", now: float) -> bool:
+        return stream.has_ended or (now >= stream.expires_at and len(self._retired) < RETIRED_STREAMS_MAX)
 
 
 class _MultiplexedStream:
@@ -113,7 +143,8 @@ class _MultiplexedStream:
     def __init__(self, call: Any, request_type: type, expires_at: float) -> None:
         self._call = call
         self._request_type = request_type
-        self._expires_at = expires_at
+        self.expires_at = expires_at
+        self.has_ended = False
         self._next_sequence = 1
         self._pending: dict[int, tuple[_PendingBatchResults, int]] = {}
         self._unsent: deque[Any] = deque()
@@ -124,9 +155,6 @@ class _MultiplexedStream:
         loop = asyncio.get_running_loop()
         # An empty context, so that the tasks do not inherit the first caller's trace and deadline.
         self._tasks = [loop.create_task(work(), context=Context()) for work in (self._read, self._write)]
-
-    def is_accepting(self, now: float) -> bool:
-        return now < self._expires_at and not self._is_closing
 
     def close(self) -> None:
         """Stop accepting commands on the gRPC stream, and close it once the pending results have arrived."""
@@ -144,7 +172,8 @@ class _MultiplexedStream:
         first = self._next_sequence
         self._next_sequence += len(commands)
         self._pending.update((first + index, (batch, index)) for index in range(len(commands)))
-        self._unsent.append(self._request_type(commands=commands, first_sequence=first))
+        for part in split_by_size(commands):
+            self._unsent.append(self._request_type(commands=commands[part], first_sequence=first + part.start))
         self._wakeup.set()
         return first
 
@@ -180,6 +209,7 @@ class _MultiplexedStream:
         except (grpc.aio.UsageError, asyncio.CancelledError):
             pass  # This process closed the channel.
         finally:
+            self.has_ended = True
             self.close()
             for batch, index in self._pending.values():
                 future = batch.late_results.get(index, batch.done)

@@ -1,5 +1,6 @@
 """The base class of a service's implementations of actions."""
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, TypeVar, cast
@@ -13,7 +14,6 @@ from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.barrier import LOCAL_STEP_PREFIX, Operation
-from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.handler_calls import check_result
 from dockyard.participant.idempotent_calls import bind_key, key_transaction_id
 from dockyard.participant.runtime import ParticipantRuntime
@@ -39,7 +39,6 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
     """
 
     # True if a command can wait for an external system, so that its result must not delay those of other commands.
-    is_slow = False
 
     def __init__(
         self,
@@ -118,9 +117,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         context.get(ParticipantRuntime).add_action(self)
 
     @abstractmethod
-    async def execute(
-        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
-    ) -> ResultT | None:
+    async def execute(self, runtime: ParticipantRuntime, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command in database transactions of its own. See `ParticipantRuntime.execute`."""
 
     @abstractmethod
@@ -151,7 +148,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             operation = self.action.name if command.operation is Operation.DO else f"undo-{self.action.name}"
             payload = command.transaction_id.encode() + command.claim_request.fingerprint
             await bind_key(context, callers_key(key), operation, payload)
-        return await self.execute(context.get(ParticipantRuntime), command, DEFAULT_OPTIONS)
+        return await self.execute(context.get(ParticipantRuntime), command, math.inf)
 
 
 async def _refuse_coordinated(context: ServiceContext, transaction_id: str) -> None:

@@ -1,5 +1,6 @@
 """The participant runtime of a running service, which routes commands to its actions."""
 
+import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -10,7 +11,6 @@ from dockyard.errors import InvalidRequestError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import AuditTrail, read_trail
-from dockyard.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from dockyard.participant.hold_resolution import HoldResolution
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.participant.prepared_transactions import gid_prefix
@@ -40,11 +40,6 @@ class ParticipantRuntime:
         context.get(start_key_purge)
         context.get(start_transaction_purge)
 
-    @property
-    def has_slow_actions(self) -> bool:
-        """Whether a command can wait for an external system."""
-        return any(registered.is_slow for registered in self._actions.values())
-
     def add_action(self, registered: "RegisteredAction[Any, Any]") -> None:
         """Make an action available under its name."""
         self._actions[registered.action.name] = registered
@@ -61,7 +56,7 @@ class ParticipantRuntime:
                 f" declare one with {decorator}, or pass `compensate=False` to the saga's step"
             )
 
-    async def execute(self, command: ActionCommand, options: CommandOptions = DEFAULT_OPTIONS) -> Any:
+    async def execute(self, command: ActionCommand, deadline_at: float = math.inf) -> Any:
         """Execute a command at most once, and return the action's result. A duplicate gets the same outcome.
 
         A confirm or a compensation returns None if the action was not in effect.
@@ -71,7 +66,7 @@ class ParticipantRuntime:
             UnavailableError: If the command had no effect and can be retried.
             InDoubtError: If the command may have taken effect. It is safe to retry.
         """
-        return await self._get(command.action.name).execute(self, command, options)
+        return await self._get(command.action.name).execute(self, command, deadline_at)
 
     async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Any]:
         """Execute commands at most once in the caller's unit of work, and return each result or exception, in order.

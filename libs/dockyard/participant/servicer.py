@@ -1,28 +1,52 @@
-"""The gRPC servicer of `dockyard.v1.ParticipantService`, which every participant provides to coordinators."""
+"""The API that every participant provides: `dockyard.v1.ParticipantService`, and the REST route for audit trails.
+
+Coordinators send commands over a stream, on which each result is returned as soon as it is ready. See ADR 32.
+"""
 
 import asyncio
-import math
-from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any
+from collections import deque
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Collection
+from statistics import median
+from typing import Annotated, Any
 
 import grpc
-from google.protobuf.message import Message
+from fastapi import APIRouter
+from pydantic import Field
 
 from dockyard.auth.grpc_rules import allow_services
-from dockyard.errors import InDoubtError, InvalidRequestError
-from dockyard.grpc.validation import validate_message
-from dockyard.participant.action import Action, RequestT
+from dockyard.auth.routes import READING_OPERATORS
+from dockyard.core.context import ServiceContext
+from dockyard.errors import InvalidRequestError
+from dockyard.grpc.multiplexer import split_by_size
 from dockyard.participant.audit_trail import AuditTrail
-from dockyard.participant.audit_trail_responses import trail_to_proto
-from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.grpc_command_execution import CommandExecutor, execute_batch
-from dockyard.participant.grpc_command_stream import CommandStreamHandler
+from dockyard.participant.audit_trail_responses import AuditTrailOut, trail_to_proto, trail_to_response
+from dockyard.participant.grpc_commands import (
+    COMMANDS_MAX,
+    ActionDispatcher,
+    BatchRunner,
+    CommandExecutor,
+    execute_command,
+)
+from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.runtime.clock import Clock
+from dockyard.telemetry import metrics
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
+from dockyard.validation import TRANSACTION_ID
 
 PARTICIPANT_SERVICE = participant_pb2.DESCRIPTOR.services_by_name["ParticipantService"].full_name
+# Commands of one stream whose result has not been written yet. At this limit the stream stops reading (backpressure).
+IN_FLIGHT_MAX = 8192
+SEQUENCE_MAX = 2**62
+METHOD = "dockyard.v1.ParticipantService/Execute"
+# A command is reported as slow after this multiple of the median latency, but not before `SLOW_SECONDS_MIN`.
+SLOW_LATENCY_FACTOR = 2.0
+SLOW_SECONDS_MIN = 0.02
+LATENCY_WINDOW_SIZE = 50
 
 Context = grpc.aio.ServicerContext[Any, Any]
+TransactionId = Annotated[
+    str, TRANSACTION_ID, Field(description="The id of a distributed transaction.", examples=["example-1"])
+]
 
 
 class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
@@ -33,9 +57,8 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
             a compensation.
         read_trail: Returns the audit trail of a transaction id.
         clock: The source of the response timestamps.
-        slow_seconds_max: The longest time that one command may delay the others of its batch. Set it if commands can
-            wait for an external system. On a stream, the slow result is sent later. In a unary batch, the command fails
-            with `request-in-progress`, so `execute` must be safe to cancel.
+        slow_seconds_max: The longest time that one command may delay the others of its batch. On a stream, the slow
+            result is sent later. In a unary batch, the command gets the fault `request-in-progress`.
     """
 
     def __init__(
@@ -43,12 +66,11 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         execute: CommandExecutor,
         read_trail: Callable[[str], Awaitable[AuditTrail]],
         clock: Clock,
-        slow_seconds_max: float = math.inf,
+        slow_seconds_max: float,
     ) -> None:
-        self._execute = execute
         self._read_trail = read_trail
         self._clock = clock
-        self._slow_seconds_max = slow_seconds_max
+        self._batches = BatchRunner(execute, slow_seconds_max)
         self._stream = CommandStreamHandler(execute, clock, slow_seconds_max)
 
     def add_to(self, server: grpc.aio.Server) -> None:
@@ -63,8 +85,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
     async def ExecuteBatch(
         self, request: participant_pb2.ExecuteBatchRequest, context: Context
     ) -> participant_pb2.ExecuteBatchResponse:
-        execute = self._execute if self._slow_seconds_max == math.inf else self._execute_with_timeout
-        results = await execute_batch(request.commands, execute)
+        results = await self._batches.run(request.commands)
         return participant_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
     @allow_services
@@ -75,25 +96,147 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
             raise InvalidRequestError("transaction_id is required")
         return participant_pb2.GetTrailResponse(trail=trail_to_proto(await self._read_trail(request.transaction_id)))
 
-    async def _execute_with_timeout(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
-        try:
-            async with asyncio.timeout(self._slow_seconds_max):
-                return await self._execute(command, options)
-        except TimeoutError:
-            raise InDoubtError(
-                "the command is still in progress; retry the same command",
-                code="request-in-progress",
-                retry_after_seconds=self._slow_seconds_max,
-            ) from None
 
+class CommandStreamHandler:
+    """The server of a bidirectional gRPC command stream, which executes commands concurrently.
 
-def decode_request(action: Action[RequestT, Any], data: bytes) -> RequestT:
-    """Decode and validate the request of a command for `action`.
+    Results can be out of order, and carry the sequence number of their command.
 
-    Raises:
-        InvalidRequestError: If the bytes are not a valid request.
+    Args:
+        execute: Executes one command.
+        clock: The source of the response timestamps.
+        slow_seconds_max: The time after which, at the latest, the client is notified that a command is still pending.
     """
-    request = action.request_codec.decode(data)
-    if isinstance(request, Message):
-        validate_message(request)
-    return request
+
+    def __init__(self, execute: CommandExecutor, clock: Clock, slow_seconds_max: float) -> None:
+        self._execute = execute
+        self._clock = clock
+        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(METHOD)
+        self._calls_metric = metrics.GRPC_CALLS.labels(METHOD, "OK")
+        self._slow_seconds_max = slow_seconds_max
+        # The latencies of the most recent commands, in seconds.
+        self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
+
+    async def serve(self, requests: AsyncIterable[participant_pb2.ExecuteRequest], context: Any) -> None:
+        """Execute the saga commands of one gRPC stream, until the client has closed it and every result is sent.
+
+        Raises:
+            InvalidRequestError: If a message has too many commands or an invalid sequence number.
+        """
+        writer = _StreamResponseWriter(context.write, self._clock)
+        async with asyncio.TaskGroup() as writer_group:
+            writer_group.create_task(writer.write_all())
+            async with asyncio.TaskGroup() as command_group:
+                async for request in requests:
+                    if len(request.commands) > COMMANDS_MAX:
+                        raise InvalidRequestError(
+                            f"a message may contain at most {COMMANDS_MAX} commands, not {len(request.commands)}"
+                        )
+                    if not 0 <= request.first_sequence <= SEQUENCE_MAX:
+                        raise InvalidRequestError(
+                            f"first_sequence must be 0 to {SEQUENCE_MAX}, not {request.first_sequence}"
+                        )
+                    await writer.reserve(len(request.commands))
+                    command_group.create_task(self._serve(request, writer))
+            writer.close()
+
+    async def _serve(self, request: participant_pb2.ExecuteRequest, writer: "_StreamResponseWriter") -> None:
+        loop = asyncio.get_running_loop()
+        started_at, pending = (
+            loop.time(),
+            set(range(request.first_sequence, request.first_sequence + len(request.commands))),
+        )
+
+        async def run_command(sequence: int, command: participant_pb2.Command) -> None:
+            result = await execute_command(command, self._execute)
+            pending.discard(sequence)
+            self._latencies.append(loop.time() - started_at)
+            writer.add(sequence, result)
+
+        slow_at = started_at + self._slow_threshold_seconds()
+        timer = loop.call_at(slow_at, writer.report_slow, pending)
+        try:
+            with self._duration_metric.time():
+                await asyncio.gather(*map(run_command, sorted(pending), request.commands))
+        finally:
+            timer.cancel()
+        self._calls_metric.inc()
+
+    def _slow_threshold_seconds(self) -> float:
+        return min(max(SLOW_LATENCY_FACTOR * median(self._latencies), SLOW_SECONDS_MIN), self._slow_seconds_max)
+
+
+class _StreamResponseWriter:
+    """The buffer of a gRPC stream's unsent command results, which sends the ready ones in as few messages as fit."""
+
+    def __init__(self, write: Callable[[participant_pb2.ExecuteResponse], Awaitable[None]], clock: Clock) -> None:
+        self._write = write
+        self._clock = clock
+        self._results: list[participant_pb2.Result] = []
+        self._sequences: list[int] = []
+        self._slow: list[int] = []
+        self._has_more = asyncio.Event()
+        self._has_capacity = asyncio.Event()
+        self._in_flight = 0
+        self._is_closed = False
+
+    async def reserve(self, count: int) -> None:
+        """Wait until a gRPC stream is below its limit of commands in flight, then add `count` to those in flight."""
+        while self._in_flight >= IN_FLIGHT_MAX:
+            self._has_capacity.clear()
+            await self._has_capacity.wait()
+        self._in_flight += count
+
+    def add(self, sequence: int, result: participant_pb2.Result) -> None:
+        self._sequences.append(sequence)
+        self._results.append(result)
+        self._has_more.set()
+
+    def report_slow(self, sequences: Collection[int]) -> None:
+        self._slow += sequences
+        self._has_more.set()
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._has_more.set()
+
+    async def write_all(self) -> None:
+        while self._sequences or not self._is_closed:
+            await self._has_more.wait()
+            self._has_more.clear()
+            while self._sequences or self._slow:
+                await self._write_ready()
+
+    async def _write_ready(self) -> None:
+        results, sequences, slow = self._results, self._sequences, self._slow
+        self._results, self._sequences, self._slow = [], [], []
+        for part in split_by_size(results):
+            response = participant_pb2.ExecuteResponse(
+                results=results[part],
+                sequences=sequences[part],
+                pending_sequences=slow if part.start == 0 else (),
+                responded_at_unix_ms=self._clock.unix_ms(),
+            )
+            await self._write(response)
+        self._in_flight -= len(sequences)
+        self._has_capacity.set()
+
+
+def create_servicer(context: ServiceContext) -> ParticipantServicer:
+    """Create the servicer that executes coordinators' commands with the service's actions."""
+    runtime = context.get(ParticipantRuntime)
+    slow_seconds_max = context.settings.batch_response_timeout_seconds
+    return ParticipantServicer(ActionDispatcher(runtime).execute, runtime.get_trail, context.clock, slow_seconds_max)
+
+
+def trail_router(service: str, get_context: Callable[[], ServiceContext]) -> APIRouter:
+    """Create the route that returns the audit trail of a distributed transaction."""
+    router = APIRouter(prefix="/v1", tags=[service])
+
+    @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
+    async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
+        """Get what this service did for a distributed transaction, including how long it held or locked resources."""
+        trail = await get_context().get(ParticipantRuntime).get_trail(transaction_id)
+        return trail_to_response(transaction_id, trail)
+
+    return router

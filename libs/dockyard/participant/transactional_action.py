@@ -16,7 +16,6 @@ from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import InDoubtError, RejectedError
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.holds import add_holds, delete_holds, lock_holds, step_columns
 from dockyard.participant.registered_action import RegisteredAction
 from dockyard.participant.results import (
@@ -97,11 +96,9 @@ class TransactionalAction(RegisteredAction[RequestT, ResultT]):
         context.get(_create_batcher)
         context.get(TwoPhaseResource)
 
-    async def execute(
-        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
-    ) -> ResultT | None:
+    async def execute(self, runtime: ParticipantRuntime, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command in the next batch, or in a prepared transaction."""
-        outcome = await self._submit(runtime.context, command, options)
+        outcome = await self._submit(runtime.context, command, deadline_at)
         return to_result(outcome, self.action.result_codec)
 
     async def execute_in_unit(
@@ -127,7 +124,7 @@ class TransactionalAction(RegisteredAction[RequestT, ResultT]):
         await _update_holds(unit, work, outcomes)
         return [(verdicts[command], outcomes[command]) for command in commands]
 
-    async def _submit(self, context: ServiceContext, command: ActionCommand, options: CommandOptions) -> Outcome:
+    async def _submit(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> Outcome:
         """Run a command in a batch or a prepared transaction.
 
         A commit or rollback of two-phase commit joins a batch afterwards, which stores its idempotency record.
@@ -135,11 +132,9 @@ class TransactionalAction(RegisteredAction[RequestT, ResultT]):
         if command.mode is ExecutionMode.PREPARE:
             two_phase = context.get(TwoPhaseResource)
             if command.operation is Operation.DO:
-                return await two_phase.prepare(command, partial(self._vote, command), options.deadline_at)
-            await two_phase.finish(command, wait_for_locks=options.wait_for_locks)
-        return await context.get(_create_batcher).submit(
-            (self, command), deadline=options.deadline_at, wait_for_locks=options.wait_for_locks
-        )
+                return await two_phase.prepare(command, partial(self._vote, command), deadline_at)
+            await two_phase.finish(command, wait_for_locks=True)
+        return await context.get(_create_batcher).submit((self, command), deadline=deadline_at, wait_for_locks=True)
 
     async def _vote(self, command: ActionCommand, unit: UnitOfWork, wait_for_locks: bool) -> tuple[Outcome, bool]:
         ((verdict, outcome),) = await self.apply_once(unit, [command], wait_for_locks=wait_for_locks)

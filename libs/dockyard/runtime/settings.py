@@ -333,8 +333,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=0.25,
         gt=0,
         le=10,
-        description="How long a command that waits for an external system may delay the results of the other commands"
-        " in its batch.",
+        description="How long a slow command may delay the results of the other commands in its batch.",
     )
     recovery_min_age_seconds: float = Field(
         default=10.0,

@@ -15,37 +15,41 @@ from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
-    LockTimeoutError,
+    PayloadTooLargeError,
     RejectedError,
     UnavailableError,
 )
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
 from dockyard.participant.barrier import Operation
-from dockyard.participant.grpc_command_execution import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
+from dockyard.participant.grpc_commands import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
+from dockyard.payloads import check_size
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.batching import Batcher, BatchHandler, BatchResultPendingError
 from dockyard.runtime.clock import Clock
+from dockyard.runtime.progress import report_progress
 from dockyard.saga.definition import SagaCommand
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import save_context
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 
-# The upper limit of a call's timeout, whatever the deadlines of its commands.
+# The upper limit of a call's timeout. Only a command that is reported as pending is awaited until its own deadline.
 CALL_TIMEOUT_SECONDS_MAX = 10.0
-# Keeps a message well below the server's size limit, and bounds how long a command waits for the rest of its batch.
+# Bounds how long a command waits for the rest of its batch.
 COMMANDS_PER_CALL_MAX = 128
 # Commands that may wait for a call. Further commands fail with `OverloadedError`, and their sagas retry.
 QUEUED_COMMANDS_MAX = 8192
 
-# Concurrent calls that may wait for row locks: one for each prepare, and one for all commands that need the same row.
-LOCK_WAIT_CALLS_MAX = 64
+# The limit on concurrent calls for prepares, and separately for commits and rollbacks.
+TWO_PHASE_CALLS_MAX = 64
 # The fraction of a prepare's remaining time in which the participant may vote yes. The rest is left for the response. A
 # yes vote that arrives too late keeps its rows locked until the coordinator retries or aborts.
 VOTE_DEADLINE_FRACTION = 0.9
+# The code of a handler that missed its timeout. The saga counts that as a failure of the step, not as an outage.
+HANDLER_TIMEOUT_CODE = "handler-timeout"
 
 OPERATIONS_TO_PROTO = {operation: proto_value for proto_value, operation in OPERATIONS_FROM_PROTO.items()}
 MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.items()}
@@ -73,8 +77,8 @@ class RemoteParticipant:
     Each command succeeds or fails independently of its batch.
 
     Actions and completions (confirms and compensations) use separate queues and streams, and completions bypass the
-    circuit breaker. A command that waits for a lock therefore never delays the command that releases it. A command that
-    finds a row locked fails at once, and is sent again in a separate call, with the other commands that need that row.
+    circuit breaker. A command that waits for a lock therefore never delays the command that releases it.
+    The participant reports a slow command as pending, so that it does not delay the next batch.
 
     A prepared transaction holds locks, so commits and rollbacks have their own queue and do not wait for other calls.
 
@@ -107,7 +111,7 @@ class RemoteParticipant:
             f"call {name} to finish", self._execute_hedged, calls_in_flight_max
         )
         self._decision_batcher = self._create_batcher(
-            f"call {name} to decide", self._execute_hedged, LOCK_WAIT_CALLS_MAX
+            f"call {name} to decide", self._execute_hedged, TWO_PHASE_CALLS_MAX
         )
         # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
         # commit.
@@ -116,7 +120,7 @@ class RemoteParticipant:
             self._prepare,
             batch_size_max=1,
             queue_size_max=QUEUED_COMMANDS_MAX,
-            in_flight_max=LOCK_WAIT_CALLS_MAX,
+            in_flight_max=TWO_PHASE_CALLS_MAX,
             key=_batch_key,
             monotonic=clock.monotonic,
         )
@@ -131,8 +135,6 @@ class RemoteParticipant:
             queue_size_max=QUEUED_COMMANDS_MAX,
             in_flight_max=in_flight_max,
             key=_batch_key,
-            blocked_handler=self._execute_waiting_for_locks,
-            blocked_in_flight_max=LOCK_WAIT_CALLS_MAX,
             monotonic=self._clock.monotonic,
         )
 
@@ -148,7 +150,7 @@ class RemoteParticipant:
             The action's complete result as JSON built-in types, or None for a confirm or a compensation.
 
         Raises:
-            RejectedError: If the participant rejects the command.
+            RejectedError: If the participant rejects the command, or its request is too large to be sent.
             UnavailableError: If the command had no effect and can be retried.
             InDoubtError: If the command may have taken effect.
         """
@@ -161,7 +163,7 @@ class RemoteParticipant:
             step=command.name,
             operation=OPERATIONS_TO_PROTO[command.operation],
             mode=MODES_TO_PROTO[command.mode],
-            request=action.request_codec.encode(command.body) if is_action else b"",
+            request=_encode_request(action, command.body) if is_action else b"",
             coordinator=self._coordinator,
             needs_compensation=command.needs_compensation,
             attempt=context.attempt,
@@ -202,15 +204,6 @@ class RemoteParticipant:
             else _mark_in_doubt(outcomes, InDoubtError("an earlier attempt may have been applied"))
         )
 
-    async def _execute_waiting_for_locks(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        """Resend the saga commands that found a database row locked, and let them wait for the lock this time.
-
-        The call bypasses the circuit breaker, because lock contention does not mean that the participant is failing.
-        """
-        for command in commands:
-            command.message.wait_for_locks = True
-        return await self._execute(commands)
-
     async def _prepare(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
         return await self._execute(commands, VOTE_DEADLINE_FRACTION)
 
@@ -236,13 +229,21 @@ class RemoteParticipant:
         remaining_seconds = [command.deadline.remaining_seconds(now) for command in commands]
         for command, seconds in zip(commands, remaining_seconds, strict=True):
             command.message.time_left_ms = max(round(seconds * deadline_fraction * 1000), 1)
-        results = await self._call(
-            [command.message for command in commands], min(max(remaining_seconds), self._call_timeout_seconds_max)
-        )
+        timeout_seconds = min(max(remaining_seconds), self._call_timeout_seconds_max)
+        report_progress(timeout_seconds)
+        results = await self._call([command.message for command in commands], timeout_seconds)
         return [
             _to_pending_result(result) if isinstance(result, asyncio.Future) else _parse_result(result)
             for result in results
         ]
+
+
+def _encode_request(action: Action[Any, Any], request: Any) -> bytes:
+    """Encode an action's request, or reject one that is too large as its participant would."""
+    try:
+        return check_size(action.request_codec.encode(request), f"the request of {action.name}")
+    except PayloadTooLargeError as error:
+        raise RejectedError(error.message, code=error.code) from error
 
 
 def _batch_key(command: _PendingCommand) -> Hashable:
@@ -256,6 +257,8 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
     """
 
     def convert(outcome: CommandOutcome) -> CommandOutcome:
+        if isinstance(outcome, UnavailableError) and outcome.code == HANDLER_TIMEOUT_CODE:
+            return InDoubtError(outcome.message, code=outcome.code)
         is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
         return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome
 
@@ -314,8 +317,6 @@ def _result_to_json(action: Action[Any, Any], data: bytes) -> Any:
 
 
 def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
-    if fault.code == LockTimeoutError.default_code:
-        return LockTimeoutError(fault.message, details={"row": fault.waits_for} if fault.waits_for else {})
     error_type = UnavailableError if fault.kind == participant_pb2.FAULT_KIND_UNAVAILABLE else InDoubtError
     return error_type(fault.message, code=fault.code, retry_after_seconds=fault.retry_after_ms / 1000 or None)
 
@@ -345,8 +346,9 @@ class _CommandStreams:
         sent_at_ms = self._clock.unix_ms()
         is_action = commands[0].operation == participant_pb2.OPERATION_DO
         streams = self._action_stream if is_action else self._completion_stream
+        late_timeout_seconds = max(command.time_left_ms for command in commands) / 1000
         with self._peer.translate_access_errors():
-            results, responded_at_ms = await streams.execute(commands, timeout_seconds)
+            results, responded_at_ms = await streams.execute(commands, timeout_seconds, late_timeout_seconds)
         if responded_at_ms:
             midpoint_ms = (sent_at_ms + self._clock.unix_ms()) / 2
             self._skew.set((responded_at_ms - midpoint_ms) / 1000)

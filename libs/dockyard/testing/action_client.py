@@ -110,5 +110,4 @@ class ActionTransaction:
             operation=operation,
             mode=participant_pb2.EXECUTION_MODE_RESERVE if self.is_tcc else participant_pb2.EXECUTION_MODE_UNSPECIFIED,
             request=action.request_codec.encode(self.request) if operation == DO else b"",
-            wait_for_locks=True,
         )

@@ -17,6 +17,11 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
+if sys.version_info >= (3, 13):
+    from warnings import deprecated as _deprecated
+else:
+    from typing_extensions import deprecated as _deprecated
+
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Operation:
@@ -119,7 +124,7 @@ class Command(_message.Message):
     operation: Global___Operation.ValueType
     mode: Global___ExecutionMode.ValueType
     request: _builtins.bytes
-    """The action's encoded request. Empty for a confirmation or a compensation."""
+    """The action's encoded request, at most 256 KiB. Empty for a confirmation or a compensation."""
     coordinator: _builtins.str
     """The name of the service that decides the transaction. The participant asks it about expired holds and overdue
     prepared transactions, and before it purges the transaction's records.
@@ -133,10 +138,16 @@ class Command(_message.Message):
     means no deadline. An action that expires before it starts is not executed. Compensations and confirmations ignore
     the deadline.
     """
-    wait_for_locks: _builtins.bool
-    """If true, the command may wait for row locks. If false, it fails immediately with no effect and reports the locked
-    row in `Fault.waits_for`, so that it does not delay the rest of its batch.
-    """
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def wait_for_locks(self) -> _builtins.bool:
+        """Ignored. A command always waits for row locks."""
+
+    @wait_for_locks.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def wait_for_locks(self, value: _builtins.bool) -> None:
+        """Ignored. A command always waits for row locks."""
+
     attempt: _builtins.int
     """The attempt number, starting at 1."""
     traceparent: _builtins.str
@@ -277,8 +288,16 @@ class Fault(_message.Message):
     code: _builtins.str
     message: _builtins.str
     retry_after_ms: _builtins.int
-    waits_for: _builtins.str
-    """The locked row, if a lock caused the fault. Commands that wait for the same row may be retried as one batch."""
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def waits_for(self) -> _builtins.str:
+        """Never set, and ignored."""
+
+    @waits_for.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def waits_for(self, value: _builtins.str) -> None:
+        """Never set, and ignored."""
+
     def __init__(
         self,
         *,

@@ -68,8 +68,8 @@ class ParticipantServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ExecuteBatch(self, request, context):
-        """Executes a batch of commands and returns one result for each, in order. A command that waits too long for an
-        external system gets an in-doubt fault; retry it with the same idempotency key.
+        """Executes a batch of commands and returns one result for each, in order. A command that is slow, or whose result
+        does not fit into the response, gets an in-doubt fault; retry it with the same idempotency key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -39,8 +39,8 @@ class ParticipantServiceStub:
     Execute: _grpc.StreamStreamMultiCallable[_participant_pb2.ExecuteRequest, _participant_pb2.ExecuteResponse]
     """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
     ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_participant_pb2.ExecuteBatchRequest, _participant_pb2.ExecuteBatchResponse]
-    """Executes a batch of commands and returns one result for each, in order. A command that waits too long for an
-    external system gets an in-doubt fault; retry it with the same idempotency key.
+    """Executes a batch of commands and returns one result for each, in order. A command that is slow, or whose result
+    does not fit into the response, gets an in-doubt fault; retry it with the same idempotency key.
     """
     GetTrail: _grpc.UnaryUnaryMultiCallable[_participant_pb2.GetTrailRequest, _participant_pb2.GetTrailResponse]
     """Returns what the service did for a transaction, and what is still in effect."""
@@ -56,8 +56,8 @@ class ParticipantServiceAsyncStub(ParticipantServiceStub):
     Execute: _aio.StreamStreamMultiCallable[_participant_pb2.ExecuteRequest, _participant_pb2.ExecuteResponse]  # type: ignore[assignment]
     """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
     ExecuteBatch: _aio.UnaryUnaryMultiCallable[_participant_pb2.ExecuteBatchRequest, _participant_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """Executes a batch of commands and returns one result for each, in order. A command that waits too long for an
-    external system gets an in-doubt fault; retry it with the same idempotency key.
+    """Executes a batch of commands and returns one result for each, in order. A command that is slow, or whose result
+    does not fit into the response, gets an in-doubt fault; retry it with the same idempotency key.
     """
     GetTrail: _aio.UnaryUnaryMultiCallable[_participant_pb2.GetTrailRequest, _participant_pb2.GetTrailResponse]  # type: ignore[assignment]
     """Returns what the service did for a transaction, and what is still in effect."""
@@ -82,8 +82,8 @@ class ParticipantServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _participant_pb2.ExecuteBatchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_participant_pb2.ExecuteBatchResponse, _abc.Awaitable[_participant_pb2.ExecuteBatchResponse]]:
-        """Executes a batch of commands and returns one result for each, in order. A command that waits too long for an
-        external system gets an in-doubt fault; retry it with the same idempotency key.
+        """Executes a batch of commands and returns one result for each, in order. A command that is slow, or whose result
+        does not fit into the response, gets an in-doubt fault; retry it with the same idempotency key.
         """
 
     @_abc_1.abstractmethod

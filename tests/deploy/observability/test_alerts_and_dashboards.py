@@ -3,7 +3,7 @@
 import re
 from importlib import import_module
 
-from dockyard.participant import grpc_command_stream
+from dockyard.participant import servicer
 from dockyard.telemetry import metrics
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
 
@@ -24,7 +24,7 @@ def test_dashboard_shows_participant_command_latency() -> None:
     """Check that a latency dashboard covers the gRPC method on which each service receives checkout commands."""
     dashboards = " ".join(path.read_text() for path in (CONFIG_DIR / "dashboards").glob("*.json"))
     patterns = re.findall(r'dockyard_grpc_call_duration_seconds_bucket{method=~\\"([^"\\]+)', dashboards)
-    assert any(re.fullmatch(pattern, grpc_command_stream.METHOD) for pattern in patterns)
+    assert any(re.fullmatch(pattern, servicer.METHOD) for pattern in patterns)
 
 
 def test_every_alert_has_a_runbook() -> None:

@@ -387,7 +387,6 @@ def send_command(
         OPERATIONS_TO_PROTO[operation],
         mode=MODES_TO_PROTO[EXECUTION_MODES[coordination]],
         coordinator="order",
-        wait_for_locks=True,
     )
     results: list[Any] = []
 

@@ -25,7 +25,7 @@ async def test_refused_call_is_retried_and_does_not_reject_the_step(
     settings: ServiceSettings, mistake: dict[str, Any]
 ) -> None:
     hotels = FakeParticipant()
-    servicer = ParticipantServicer(hotels.execute, hotels.read_trail, SystemClock())
+    servicer = ParticipantServicer(hotels.execute, hotels.read_trail, SystemClock(), WAIT_TIMEOUT_SECONDS)
     # The participant has the wrong configuration for two calls: one read, and the first attempt of the first step.
     mistakes = [mistake, mistake]
 

@@ -8,8 +8,7 @@ import httpx
 import pytest
 
 from dockyard import InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
-from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.endpoints import create_servicer
+from dockyard.participant.grpc_commands import ActionDispatcher
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.saga import Coordinator
@@ -43,19 +42,19 @@ LOST = InDoubtError("the response was lost")
 class Network:
     """The way to the hotels service. It loses the response to an action's first attempt, and changes its retries."""
 
-    deliver: Callable[[Command, CommandOptions], Awaitable[bytes]]
+    deliver: Callable[[Command], Awaitable[bytes]]
     change: Change = lambda command: None
     has_sent: bool = False
 
-    async def execute(self, command: Command, options: CommandOptions) -> bytes:
+    async def execute(self, command: Command) -> bytes:
         if command.operation != participant_pb2.OPERATION_DO:
-            return await self.deliver(command, options)
+            return await self.deliver(command)
         self.has_sent = True
         if command.attempt > 1:
             self.change(command)
-            return await self.deliver(command, options)
+            return await self.deliver(command)
         try:
-            await self.deliver(command, options)
+            await self.deliver(command)
         except RejectedError:
             raise LOST from None
         raise LOST
@@ -105,9 +104,9 @@ class System:
 @pytest.fixture
 async def system(settings: ServiceSettings, hotels_url: str) -> AsyncIterator[System]:
     async with run_service(hotels_service, hotels_url) as hotels:
-        network = Network(create_servicer(hotels.context)._execute)
-        read_trail = hotels.context.get(ParticipantRuntime).get_trail
-        servicer = ParticipantServicer(network.execute, read_trail, hotels.context.clock)
+        runtime = hotels.context.get(ParticipantRuntime)
+        network = Network(ActionDispatcher(runtime).execute)
+        servicer = ParticipantServicer(network.execute, runtime.get_trail, hotels.context.clock, WAIT_TIMEOUT_SECONDS)
         async with serve_grpc(PARTICIPANT_SERVICE, servicer.add_to) as (address, _):
             yield System(settings.model_copy(update={"peers": {"hotels": address}}), hotels, network)
 

@@ -16,7 +16,6 @@ from sqlalchemy import text
 from dockyard import InDoubtError, RetryPolicy, Saga, SagaRun, Service, ServiceSettings, Transaction
 from dockyard.participant.action import Action
 from dockyard.participant.audit_trail import ActiveEffect, AuditTrail, HoldInterval, TrailEvent
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.runtime import SystemClock
 from dockyard.saga import SagaStatus
@@ -101,7 +100,7 @@ class FakeParticipant(Script):
         # By transaction and step: whether the effect is final.
         self.effects: defaultdict[str, dict[str, bool]] = defaultdict(dict)
 
-    async def execute(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
+    async def execute(self, command: participant_pb2.Command) -> bytes:
         operation = participant_pb2.Operation.Name(command.operation).removeprefix("OPERATION_").lower()
         self.commands.append(command)
         await self.reach(f"{operation} {command.step}")
@@ -128,7 +127,7 @@ class FakeParticipant(Script):
 @asynccontextmanager
 async def serve_participant() -> AsyncIterator[FakeParticipant]:
     participant = FakeParticipant()
-    servicer = ParticipantServicer(participant.execute, participant.read_trail, SystemClock())
+    servicer = ParticipantServicer(participant.execute, participant.read_trail, SystemClock(), WAIT_TIMEOUT_SECONDS)
     async with serve_grpc(PARTICIPANT_SERVICE, servicer.add_to) as (participant.address, _):
         try:
             yield participant

@@ -19,11 +19,10 @@ from dockyard.grpc.client import create_channel
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.grpc.server import create_server
 from dockyard.grpc.stream_limits import STREAMS_MAX, GrpcStreamLimiter
-from dockyard.participant import grpc_command_stream
+from dockyard.participant import servicer
 from dockyard.participant.action import Action
 from dockyard.participant.audit_trail import AuditTrail
-from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.grpc_command_execution import COMMANDS_MAX
+from dockyard.participant.grpc_commands import COMMANDS_MAX
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
@@ -62,7 +61,7 @@ class EchoParticipant:
         self.received: list[str] = []
         self.add_to = ParticipantServicer(self.execute, self.read_trail, clock, slow_seconds_max).add_to
 
-    async def execute(self, command: participant_pb2.Command, options: CommandOptions) -> bytes:
+    async def execute(self, command: participant_pb2.Command) -> bytes:
         self.received.append(command.transaction_id)
         if command.transaction_id.startswith("slow"):
             await self.release.wait()
@@ -139,15 +138,6 @@ async def test_slow_command_is_in_doubt_in_a_unary_batch(peer: grpc.aio.Channel)
     assert results[1].fault.kind == participant_pb2.FAULT_KIND_IN_DOUBT
 
 
-async def test_batch_returns_together_without_a_slow_threshold(hotels: EchoParticipant) -> None:
-    blocking = EchoParticipant(slow_seconds_max=float("inf"))
-    async with serve_grpc(PARTICIPANT_SERVICE, blocking.add_to) as (_, peer), asyncio.TaskGroup() as group:
-        submitted = group.create_task(send_commands(make_multiplexer(peer), "a", "slow"))
-        await until(lambda: _as_awaitable(len(blocking.received) == 2))
-        blocking.release.set()
-        assert await submitted == ["a", "slow"]
-
-
 async def _as_awaitable(value: bool) -> bool:
     return value
 
@@ -167,7 +157,7 @@ async def test_timeout_of_one_command_does_not_close_the_stream(
     peer: grpc.aio.Channel, hotels: EchoParticipant
 ) -> None:
     multiplexer = make_multiplexer(peer)
-    blocking = EchoParticipant(slow_seconds_max=float("inf"))
+    blocking = EchoParticipant(slow_seconds_max=WAIT_TIMEOUT_SECONDS)
     async with serve_grpc(PARTICIPANT_SERVICE, blocking.add_to) as (_, other):
         await other.channel_ready()
         multiplexer = make_multiplexer(other)
@@ -186,7 +176,7 @@ async def test_timeout_of_one_command_does_not_close_the_stream(
 
 async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
-    blocking = EchoParticipant(slow_seconds_max=float("inf"))
+    blocking = EchoParticipant(slow_seconds_max=WAIT_TIMEOUT_SECONDS)
     async with serve_grpc(PARTICIPANT_SERVICE, blocking.add_to) as (_, peer):
         await peer.channel_ready()
         multiplexer = make_multiplexer(peer)
@@ -224,7 +214,7 @@ async def send_until_rejected(multiplexer: GrpcCommandMultiplexer) -> None:
 
 
 async def test_command_fails_over_when_its_server_dies(hotels: EchoParticipant) -> None:
-    doomed = EchoParticipant(slow_seconds_max=float("inf"))
+    doomed = EchoParticipant(slow_seconds_max=WAIT_TIMEOUT_SECONDS)
     doomed_server, _ = create_server([PARTICIPANT_SERVICE], doomed.add_to, allow_all)
     port = doomed_server.add_insecure_port("127.0.0.1:0")
     await doomed_server.start()
@@ -312,7 +302,7 @@ async def test_malformed_message_ends_the_stream_with_invalid_argument(peer: grp
 async def test_server_stops_reading_at_the_in_flight_limit(
     peer: grpc.aio.Channel, hotels: EchoParticipant, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(grpc_command_stream, "IN_FLIGHT_MAX", 2)
+    monkeypatch.setattr(servicer, "IN_FLIGHT_MAX", 2)
     multiplexer = make_multiplexer(peer)
     async with asyncio.TaskGroup() as group:
         submitted = [group.create_task(send_commands(multiplexer, f"slow-{number}")) for number in range(8)]
@@ -329,7 +319,7 @@ async def test_server_stops_reading_at_the_in_flight_limit(
 async def test_server_applies_backpressure_to_a_client_that_does_not_read(
     peer: grpc.aio.Channel, hotels: EchoParticipant, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(grpc_command_stream, "IN_FLIGHT_MAX", 100)
+    monkeypatch.setattr(servicer, "IN_FLIGHT_MAX", 100)
     call = participant_pb2_grpc.ParticipantServiceStub(peer).Execute()
     message = participant_pb2.ExecuteRequest(commands=[command("x" * 128)] * 100)
 
@@ -385,7 +375,9 @@ async def test_status_of_a_stream_does_not_prove_that_its_commands_had_no_effect
             raise error
 
     hotels = EchoParticipant()
-    async with serve_grpc(PARTICIPANT_SERVICE, FailingServicer(hotels.execute, hotels.read_trail, CLOCK).add_to) as (
+    async with serve_grpc(
+        PARTICIPANT_SERVICE, FailingServicer(hotels.execute, hotels.read_trail, CLOCK, 1.0).add_to
+    ) as (
         _,
         peer,
     ):

@@ -91,4 +91,4 @@ def _command(
     transaction_id: str, operation: participant_pb2.Operation.ValueType, mode: Mode, lines: list[kernel_pb2.Line]
 ) -> participant_pb2.Command:
     request = inventory_pb2.DeductStock(lines=lines)
-    return make_command(DEDUCT_STOCK, request, transaction_id, operation, mode=mode, wait_for_locks=True)
+    return make_command(DEDUCT_STOCK, request, transaction_id, operation, mode=mode)

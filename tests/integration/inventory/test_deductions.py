@@ -83,15 +83,13 @@ async def test_concurrent_deductions_never_oversell(inventory: InventoryHarness)
 async def test_locked_product_blocks_only_commands_that_need_it(inventory: InventoryHarness) -> None:
     await inventory.execute(deduct("t0", RESERVE, lamp=1))
     await inventory.execute(deduct("t1", PREPARE, lamp=1))
-    commands = [deduct("t2", lamp=1), deduct("t3", rope=1), confirm("t0")]
-    for command in commands:
-        command.wait_for_locks = False
-
-    lamp, rope, confirmation = await send_batch(inventory.channel, *commands)
-    assert (lamp.fault.waits_for, rope.HasField("result"), confirmation.fault.waits_for) == ("lamp", True, "lamp")
-
-    assert await inventory.execute(confirm("t1", PREPARE)) == ["ok"]
-    assert await inventory.execute(*commands) == ["ok"] * 3
+    async with asyncio.TaskGroup() as group:
+        waiting = group.create_task(inventory.execute(deduct("t2", lamp=1), confirm("t0")))
+        await inventory.running.wait_for_lock_waiter()
+        assert await inventory.execute(deduct("t3", rope=1)) == ["ok"]
+        assert not waiting.done()
+        assert await inventory.execute(confirm("t1", PREPARE)) == ["ok"]
+    assert waiting.result() == ["ok"] * 2
     assert await inventory.stock("lamp") == (7, 0, 3)
 
 

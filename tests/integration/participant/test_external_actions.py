@@ -24,14 +24,12 @@ from dockyard.errors import StartupError
 from dockyard.participant import ExternalActionHandler, ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.coordinators import CoordinatorDirectory
 from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.transaction_outcome import TransactionOutcome
 from dockyard.participant.two_phase import TwoPhaseResource
-from dockyard.resilience import Deadline
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
 from tests.fakes.manual_clock import ManualClock
@@ -235,9 +233,9 @@ async def test_the_call_gets_the_deadline_and_does_not_begin_after_it(url: str, 
         runtime, command = visas.running.context.get(ParticipantRuntime), ActionCommand(APPLY, "t1", DO, Application())
         clock.advance(5)
         with pytest.raises(UnavailableError):
-            await runtime.execute(command, CommandOptions(deadline=Deadline(4)))
+            await runtime.execute(command, 4)
         assert (consulate.calls, await visas.leftovers()) == ([], [])
-        await runtime.execute(command, CommandOptions(deadline=Deadline(7)))
+        await runtime.execute(command, 7)
         assert math.isclose(consulate.deadline, 7)
 
 

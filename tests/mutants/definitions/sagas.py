@@ -108,7 +108,7 @@ MUTANTS = (
     ),
     Mutant(
         "a participant reports every rejection as stored",
-        "libs/dockyard/participant/grpc_command_execution.py",
+        "libs/dockyard/participant/grpc_commands.py",
         "isinstance(error, RejectedError) and error.is_stored",
         "True",
         (f"{UNSTORED_REJECTIONS}::test_step_without_a_compensation_waits_for_an_operator",),

@@ -13,21 +13,21 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
 )
+from dockyard.grpc.server import MESSAGE_BYTES_MAX
 from dockyard.participant.action import Action
-from dockyard.participant.command_options import CommandOptions
-from dockyard.participant.grpc_command_execution import execute_batch
-from dockyard.participant.servicer import decode_request
+from dockyard.participant.grpc_commands import BatchRunner, CommandExecutor, decode_request
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import Priority, RequestContext, current_request, use_request_context
 from dockyard.telemetry.tracing import current_ids, save_context
 from dockyard.v1 import participant_pb2
 from tests.participant_commands import DO, UNDO, summarise
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 UNAVAILABLE, IN_DOUBT = "FAULT_KIND_UNAVAILABLE", "FAULT_KIND_IN_DOUBT"
 # By action name: the error that the command raises, and the result that the coordinator receives.
 ERROR_CASES: dict[str, tuple[Exception, str]] = {
     "unavailable": (UnavailableError("retry later"), UNAVAILABLE),
-    "locked": (LockTimeoutError.for_row("ritz"), UNAVAILABLE),
+    "locked": (LockTimeoutError("ritz is locked"), UNAVAILABLE),
     "lost": (InDoubtError("no response"), IN_DOUBT),
     "broken": (ValueError("a bug"), IN_DOUBT),
     "declined": (RejectedError("no"), "rejected"),
@@ -40,10 +40,16 @@ def command(action: str = "reserve", **fields: Any) -> participant_pb2.Command:
     return participant_pb2.Command(**fields)
 
 
-async def execute(command: participant_pb2.Command, _: CommandOptions) -> bytes:
+async def execute(command: participant_pb2.Command) -> bytes:
     if command.action in ERROR_CASES:
         raise ERROR_CASES[command.action][0]
     return f"{command.step} done".encode()
+
+
+async def execute_batch(
+    commands: list[participant_pb2.Command], execute: CommandExecutor
+) -> list[participant_pb2.Result]:
+    return await BatchRunner(execute, WAIT_TIMEOUT_SECONDS).run(commands)
 
 
 def describe(result: participant_pb2.Result) -> str:
@@ -74,6 +80,7 @@ async def test_step_defaults_to_the_name_of_the_action() -> None:
         {"operation": UNDO, "request": b"{}"},
         {"hold_timeout_ms": -1},
         {"time_left_ms": -1},
+        {"mode": 99},
     ],
     ids=str,
 )
@@ -91,7 +98,7 @@ def test_malformed_or_invalid_protobuf_request_is_rejected(data: bytes) -> None:
 
 
 async def test_sub_millisecond_retry_after_is_rounded_up() -> None:
-    async def busy(_: object, __: CommandOptions) -> bytes:
+    async def busy(_: object) -> bytes:
         raise InDoubtError("the provider is busy", retry_after_seconds=0.0004)
 
     (result,) = await execute_batch([command()], busy)
@@ -101,7 +108,7 @@ async def test_sub_millisecond_retry_after_is_rounded_up() -> None:
 async def test_trace_context_is_propagated_per_command_without_an_exporter() -> None:
     seen = []
 
-    async def capture_context(_: object, __: CommandOptions) -> bytes:
+    async def capture_context(_: object) -> bytes:
         seen.append(save_context())
         return b""
 
@@ -116,7 +123,7 @@ async def test_trace_context_is_propagated_per_command_without_an_exporter() -> 
 async def test_action_has_a_deadline_and_compensation_has_critical_priority() -> None:
     seen = []
 
-    async def capture_context(_: object, __: CommandOptions) -> bytes:
+    async def capture_context(_: object) -> bytes:
         seen.append(current_request())
         return b""
 
@@ -142,3 +149,13 @@ async def test_unexpected_error_is_logged_with_its_ids(caplog: pytest.LogCapture
         )
 
     assert logged == [("t1", "debit", trace_id)]
+
+
+async def test_results_that_do_not_fit_into_a_unary_response_are_in_doubt() -> None:
+    async def respond(command: participant_pb2.Command) -> bytes:
+        return b"x" * (1 if command.action == "small" else 200_000)
+
+    results = await execute_batch([*(command() for _ in range(30)), command("small")], respond)
+    assert participant_pb2.ExecuteBatchResponse(results=results).ByteSize() < MESSAGE_BYTES_MAX
+    assert {summarise(result) for result in results} == {"ok", "fault payload-too-large"}
+    assert summarise(results[-1]) == "ok"

@@ -23,7 +23,6 @@ from dockyard.v1 import participant_pb2
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import run_until_idle
 from tests.tracing import in_trace
-from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @dataclass(frozen=True)
@@ -54,7 +53,6 @@ class FakeParticipantServer:
         self.failure: DockyardError | None = None
         # Each of the next calls raises one of these errors.
         self.failures: list[DockyardError] = []
-        self.locked_row = ""
         self.timeouts: list[float] = []
         self.clock = ManualClock()
         self.participant = RemoteParticipant(
@@ -64,23 +62,12 @@ class FakeParticipantServer:
     async def _call(self, commands: Sequence[Any], timeout_seconds: float) -> Sequence[Any]:
         self.calls.append([copy(command) for command in commands])
         self.timeouts.append(timeout_seconds)
-        if self.locked_row and not commands[0].wait_for_locks:
-            return [self._respond_with_lock(command) for command in commands]
         await self.gate.wait()
         if self.failures:
             raise self.failures.pop(0)
         if self.failure is not None:
             raise self.failure
         return [self.response] * len(commands)
-
-    def _respond_with_lock(self, command: Any) -> Any:
-        """Return a fake lock error if a command's transaction id contains `locked_row`, else the normal response."""
-        if self.locked_row not in command.transaction_id:
-            return self.response
-        fault = participant_pb2.Fault(
-            kind=participant_pb2.FAULT_KIND_UNAVAILABLE, code="database-busy", waits_for=self.locked_row
-        )
-        return type(self.response)(fault=fault)
 
     def batched_ids(self) -> list[list[str]]:
         return [[item.transaction_id for item in call] for call in self.calls]
@@ -196,25 +183,6 @@ async def test_prepare_deadline_leaves_time_for_the_vote_to_arrive() -> None:
     server = FakeParticipantServer()
     await server.execute("do prepare", timeout_seconds=5.0)
     assert (server.timeouts, server.calls[0][0].time_left_ms) == ([5.0], 4500)
-
-
-async def test_commands_blocked_on_a_row_lock_move_to_a_separate_batch() -> None:
-    server = FakeParticipantServer()
-    server.locked_row = "ritz"
-    server.gate.clear()
-    async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(server.execute("do immediate", name)) for name in ("ritz-1", "savoy-1", "ritz-2")]
-        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            while len(server.calls) < 2:
-                await yield_to_loop()
-        assert server.batched_ids() == [["ritz-1", "savoy-1", "ritz-2"], ["ritz-1", "ritz-2"]]
-        assert [item.wait_for_locks for call in server.calls for item in call] == [False] * 3 + [True] * 2
-        assert tasks[1].done()
-        group.create_task(server.execute("do immediate", "savoy-2"))
-        await yield_to_loop()
-        assert server.batched_ids()[-1] == ["savoy-2"]
-        server.gate.set()
-    assert [task.result() for task in tasks] == [RESERVATION] * 3
 
 
 async def test_batch_uses_the_longest_deadline_and_commands_keep_their_own() -> None:
@@ -373,6 +341,17 @@ async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(repeti
         await run_until_idle()
         server.gate.set()
     assert isinstance(task.result(), RejectedError if is_stored else InDoubtError)
+
+
+async def test_handler_timeout_keeps_its_code_and_does_not_open_the_circuit_breaker() -> None:
+    fault = participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_UNAVAILABLE, code="handler-timeout")
+    server = FakeParticipantServer(participant_pb2.Result(fault=fault))
+    for number in range(50):
+        error = await server.execute("do immediate", f"t{number}")
+        assert isinstance(error, UnavailableError) and error.code == "handler-timeout"
+    server.failures = [StreamLostError("the peer closed the stream")]
+    error = await server.execute("do immediate")
+    assert isinstance(error, InDoubtError) and error.code == "handler-timeout"
 
 
 async def yield_to_loop() -> None:

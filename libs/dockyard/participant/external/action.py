@@ -11,7 +11,6 @@ from dockyard.errors import RejectedError, StartupError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
 from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
@@ -70,8 +69,6 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     TCC and two-phase commit both need `try_`, `confirm` and `cancel`, because an outside system cannot join a prepared
     transaction. In a choreography, the rule's event is published when the result is committed.
     """
-
-    is_slow = True
 
     def __init__(
         self,
@@ -155,11 +152,9 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         context.get(_start_backlog_monitor)
         context.get(self._create_recovery)
 
-    async def execute(
-        self, runtime: ParticipantRuntime, command: ActionCommand, options: CommandOptions
-    ) -> ResultT | None:
+    async def execute(self, runtime: ParticipantRuntime, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command, and wait for the outside system. The framework calls this."""
-        outcome = await runtime.context.get(self._create_executor).execute(command, options)
+        outcome = await runtime.context.get(self._create_executor).execute(command, deadline_at)
         return to_result(outcome, self.action.result_codec)
 
     async def execute_in_unit(

@@ -14,7 +14,6 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, InDoubtError, RejectedError
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.barrier import Operation
-from dockyard.participant.command_options import CommandOptions
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
@@ -80,13 +79,13 @@ class ExternalExecutor:
         for component in (self._single_flight, self._begin_batcher, self._finish_batcher):
             context.on_drain(component.drain)
 
-    async def execute(self, command: ActionCommand, options: CommandOptions) -> Outcome:
+    async def execute(self, command: ActionCommand, deadline_at: float) -> Outcome:
         """Execute a command, including its part in two-phase commit."""
         if command.mode is ExecutionMode.PREPARE:
             if command.operation is Operation.DO:
-                return await self._prepare(command, options.deadline_at)
-            await self._two_phase.finish(command, wait_for_locks=options.wait_for_locks)
-        return await self.run(command, options.deadline_at)
+                return await self._prepare(command, deadline_at)
+            await self._two_phase.finish(command, wait_for_locks=True)
+        return await self.run(command, deadline_at)
 
     async def run(self, command: ActionCommand, deadline_at: float = math.inf) -> StoredResult:
         """Bring a command to its stored result, or join an identical command that is already in flight.

@@ -1,0 +1,299 @@
+"""Execution of gRPC commands at a participant: validation, decoding, deadlines, tracing and error mapping.
+
+Each command in a batch has its own idempotency key, deadline, trace and outcome.
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import islice
+from typing import Any
+
+from google.protobuf.message import Message
+from opentelemetry.context import Context, get_current
+from opentelemetry.trace import SpanKind
+
+from dockyard.core.execution_mode import ExecutionMode
+from dockyard.errors import (
+    DockyardError,
+    InDoubtError,
+    InvalidRequestError,
+    PayloadTooLargeError,
+    RejectedError,
+    UnavailableError,
+    ceil_ms,
+)
+from dockyard.grpc.validation import validate_message
+from dockyard.participant.action import Action, RequestT
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.barrier import Operation
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.payloads import check_size, to_safe_text
+from dockyard.runtime.clock import SystemClock, fail_on_stray_cancellation
+from dockyard.runtime.request_context import Priority, RequestContext, current_request, set_request_context
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import child_span, restore_context, use_context
+from dockyard.v1 import participant_pb2
+
+# The maximum number of commands in one request. Coordinators send at most 128, but other clients may send more.
+COMMANDS_MAX = 500
+MONOTONIC = SystemClock().monotonic
+ID_LENGTH_MAX = 128
+# One day. A hold with a longer timeout would in effect be abandoned.
+HOLD_TIMEOUT_MS_MAX = 24 * 3600 * 1000
+RETRY_AFTER_SECONDS_MAX = 24 * 3600
+# Further details of a rejection are not sent.
+DETAILS_MAX = 32
+# The space for results in a unary response. The rest is left for the faults that replace the results that do not fit.
+BATCH_RESULTS_BYTES_MAX = 3 * 1024 * 1024
+
+OPERATIONS_FROM_PROTO: Mapping[participant_pb2.Operation.ValueType, Operation] = {
+    participant_pb2.OPERATION_DO: Operation.DO,
+    participant_pb2.OPERATION_UNDO: Operation.UNDO,
+    participant_pb2.OPERATION_CONFIRM: Operation.CONFIRM,
+}
+MODES_FROM_PROTO: Mapping[participant_pb2.ExecutionMode.ValueType, ExecutionMode] = {
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED: ExecutionMode.IMMEDIATE,
+    participant_pb2.EXECUTION_MODE_RESERVE: ExecutionMode.RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE: ExecutionMode.PREPARE,
+}
+# A command's span is named after its step, with one of these verbs in front.
+SPAN_VERBS = {
+    (ExecutionMode.IMMEDIATE, Operation.CONFIRM): "confirm",
+    (ExecutionMode.IMMEDIATE, Operation.UNDO): "compensate",
+    (ExecutionMode.RESERVE, Operation.DO): "try",
+    (ExecutionMode.RESERVE, Operation.CONFIRM): "confirm",
+    (ExecutionMode.RESERVE, Operation.UNDO): "cancel",
+    (ExecutionMode.PREPARE, Operation.DO): "prepare",
+    (ExecutionMode.PREPARE, Operation.CONFIRM): "commit",
+    (ExecutionMode.PREPARE, Operation.UNDO): "roll back",
+}
+# By the field that is set in a command's result.
+COMMAND_COUNTERS = {
+    field: metrics.COMMANDS.labels(outcome)
+    for field, outcome in (("result", "done"), ("rejection", "rejected"), ("fault", "failed"))
+}
+
+log = get_logger(__name__)
+
+# Executes one validated command, and returns its encoded result or raises its error. The command's deadline is that of
+# the current request.
+CommandExecutor = Callable[[participant_pb2.Command], Awaitable[bytes]]
+
+
+class ActionDispatcher:
+    """The `CommandExecutor` of a service, which converts each protobuf command to an `ActionCommand` and runs it."""
+
+    def __init__(self, runtime: ParticipantRuntime) -> None:
+        self._runtime = runtime
+        self._logged_actions: set[str] = set()
+
+    async def execute(self, message: participant_pb2.Command) -> bytes:
+        """Execute a command, and return the action's encoded result, or empty bytes for a confirm or a compensation."""
+        action, operation = self._runtime.get_action(message.action), OPERATIONS_FROM_PROTO[message.operation]
+        if message.needs_compensation:
+            self._require_compensation(message.action)
+        command = ActionCommand(
+            action,
+            message.transaction_id,
+            operation,
+            decode_request(action, message.request) if operation is Operation.DO else None,
+            step=message.step,
+            mode=MODES_FROM_PROTO[message.mode],
+            coordinator=message.coordinator,
+            hold_timeout_ms=message.hold_timeout_ms,
+        )
+        result = await self._runtime.execute(command, current_request().deadline)
+        return action.result_codec.encode(result) if operation is Operation.DO else b""
+
+    def _require_compensation(self, action: str) -> None:
+        try:
+            self._runtime.require_compensation(action)
+        except InvalidRequestError:
+            if action not in self._logged_actions:
+                self._logged_actions.add(action)
+                log.exception("participant rejects an action that has no compensation", extra={"action": action})
+            raise
+
+
+def decode_request(action: Action[RequestT, Any], data: bytes) -> RequestT:
+    """Decode and validate the request of a command for `action`.
+
+    Raises:
+        InvalidRequestError: If the bytes are not a valid request.
+    """
+    request = action.request_codec.decode(data)
+    if isinstance(request, Message):
+        validate_message(request)
+    return request
+
+
+class BatchRunner:
+    """The executor of unary batches, in which one slow or large result does not keep the others from the caller.
+
+    Args:
+        execute: Executes one command.
+        wait_seconds: How long a batch waits for its commands. One that takes longer keeps running, and is reported as
+            in doubt with the code `request-in-progress`.
+    """
+
+    def __init__(self, execute: CommandExecutor, wait_seconds: float) -> None:
+        self._execute = execute
+        self._wait_seconds = wait_seconds
+        # A command can outlive its batch, and the event loop holds only weak references to its tasks.
+        self._running: set[asyncio.Task[participant_pb2.Result]] = set()
+
+    async def run(self, commands: Sequence[participant_pb2.Command]) -> list[participant_pb2.Result]:
+        """Execute a batch of gRPC commands concurrently, and return one result message for each, in order.
+
+        Raises:
+            InvalidRequestError: If there are more than `COMMANDS_MAX` commands.
+        """
+        if len(commands) > COMMANDS_MAX:
+            raise InvalidRequestError(f"a batch may contain at most {COMMANDS_MAX} commands, not {len(commands)}")
+        loop = asyncio.get_running_loop()
+        tasks = [loop.create_task(execute_command(command, self._execute)) for command in commands]
+        for task in tasks:
+            self._running.add(task)
+            task.add_done_callback(self._running.discard)
+        if tasks:
+            await asyncio.wait(tasks, timeout=self._wait_seconds)
+        return _fit_into_response([task.result() if task.done() else self._in_progress_result() for task in tasks])
+
+    def _in_progress_result(self) -> participant_pb2.Result:
+        message = "the command is still in progress; retry the same command"
+        return _error_result(InDoubtError(message, code="request-in-progress", retry_after_seconds=self._wait_seconds))
+
+
+def _fit_into_response(results: list[participant_pb2.Result]) -> list[participant_pb2.Result]:
+    """Replace the largest results with in-doubt faults until the rest fits into one response."""
+    sizes = [result.ByteSize() for result in results]
+    while sum(sizes) > BATCH_RESULTS_BYTES_MAX:
+        index = sizes.index(max(sizes))
+        message = f"the results of the batch exceed {BATCH_RESULTS_BYTES_MAX} bytes; retry the command in a smaller one"
+        results[index] = _error_result(InDoubtError(message, code=PayloadTooLargeError.default_code))
+        sizes[index] = 0
+    return results
+
+
+async def execute_command(command: participant_pb2.Command, execute: CommandExecutor) -> participant_pb2.Result:
+    """Execute one saga command received over gRPC, and return its protobuf result.
+
+    An error is returned in the result, as a rejection (final) or a fault (retriable), and is not raised. An unexpected
+    exception is logged and reported as in doubt.
+    """
+    try:
+        with fail_on_stray_cancellation():
+            result = _success_result(command, await _execute_traced(command, execute))
+    except DockyardError as error:
+        result = _error_result(error)
+    except Exception:  # One command's error must not fail the rest of its batch.
+        extra = {"transaction_id": command.transaction_id, "action": command.action, "step": command.step}
+        with use_context(_trace_context(command)):
+            log.exception("participant command raised an unexpected error", extra=extra)
+        result = _error_result(InDoubtError("the participant failed; see its log", code="internal"))
+    COMMAND_COUNTERS[result.WhichOneof("outcome") or "result"].inc()
+    return result
+
+
+async def _execute_traced(command: participant_pb2.Command, execute: CommandExecutor) -> bytes:
+    command.step = command.step or command.action
+    validate_command(command)
+    set_request_context(_request_context(command))
+    verb = SPAN_VERBS.get((MODES_FROM_PROTO[command.mode], OPERATIONS_FROM_PROTO[command.operation]), "")
+    attributes: dict[str, str | int] = {
+        names.RPC_SYSTEM: "grpc",
+        names.TRANSACTION_ID: command.transaction_id,
+        names.ATTEMPT: command.attempt,
+    }
+    with (
+        use_context(_trace_context(command)),
+        child_span(f"{verb} {command.step}".lstrip(), kind=SpanKind.SERVER, attributes=attributes),
+    ):
+        return await execute(command)
+
+
+def _trace_context(command: participant_pb2.Command) -> Context:
+    """Return the trace context that a saga command carries, or that of the gRPC call if it carries none."""
+    if not command.traceparent:
+        return get_current()
+    return restore_context(command.traceparent, command.tracestate, command.baggage)
+
+
+def _request_context(command: participant_pb2.Command) -> RequestContext:
+    """Build the request context (priority, deadline and attempt number) under which one saga command runs.
+
+    Confirms and compensations have critical priority and no deadline, because they must run however late they are.
+    """
+    attempt = max(command.attempt, 1)
+    if command.operation != participant_pb2.OPERATION_DO:
+        return RequestContext(priority=Priority.CRITICAL, attempt=attempt)
+    deadline_at = MONOTONIC() + command.time_left_ms / 1000 if command.time_left_ms else math.inf
+    return RequestContext(deadline_at, attempt=attempt)
+
+
+def validate_command(command: participant_pb2.Command) -> None:
+    """Validate a command's fields, except for the contents of its request.
+
+    Raises:
+        InvalidRequestError: If a field is missing or out of range.
+    """
+    validate_message(command)
+    for name, value in (("transaction_id", command.transaction_id), ("action", command.action)):
+        if not 1 <= len(value) <= ID_LENGTH_MAX:
+            raise InvalidRequestError(f"a command's {name} must have 1 to {ID_LENGTH_MAX} characters")
+    if command.operation not in OPERATIONS_FROM_PROTO:
+        raise InvalidRequestError("a command's operation must be do, undo or confirm")
+    if command.request and command.operation != participant_pb2.OPERATION_DO:
+        raise InvalidRequestError("a confirm or undo command must have no request")
+    if command.mode not in MODES_FROM_PROTO:
+        raise InvalidRequestError("a command's mode must be unspecified (immediate), reserve or prepare")
+    if not 0 <= command.hold_timeout_ms <= HOLD_TIMEOUT_MS_MAX:
+        raise InvalidRequestError(f"a command's hold_timeout_ms must be 0 to {HOLD_TIMEOUT_MS_MAX}")
+    if command.time_left_ms < 0:
+        raise InvalidRequestError("a command's time_left_ms must not be negative")
+    check_size(command.request, f"the request of {command.action}")
+
+
+def _success_result(command: participant_pb2.Command, data: bytes) -> participant_pb2.Result:
+    """Wrap an action's encoded result. One that is too large is in doubt, not rejected: the action has taken effect."""
+    try:
+        return participant_pb2.Result(result=check_size(data, f"the result of {command.action}"))
+    except PayloadTooLargeError as error:
+        extra = {"transaction_id": command.transaction_id, "action": command.action}
+        log.exception("participant cannot send the result of a command", extra=extra)
+        return _error_result(InDoubtError(error.message, code=error.code))
+
+
+def _error_result(error: DockyardError) -> participant_pb2.Result:
+    """Convert a command's exception to the protobuf rejection or fault that the coordinator receives.
+
+    A rejection or an unavailable fault means that this attempt had no effect. Only a stored rejection also says that of
+    all other attempts. The error's text comes from application code, so it is shortened and escaped.
+    """
+    match error:
+        case UnavailableError():
+            return _fault_result(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
+        case InDoubtError():
+            return _fault_result(participant_pb2.FAULT_KIND_IN_DOUBT, error)
+        case _:
+            details = islice(error.details.items(), DETAILS_MAX)
+            rejection = participant_pb2.Rejection(
+                code=to_safe_text(error.code),
+                message=to_safe_text(error.message),
+                details={to_safe_text(name): to_safe_text(value) for name, value in details},
+            )
+            rejection.stored = isinstance(error, RejectedError) and error.is_stored
+            return participant_pb2.Result(rejection=rejection)
+
+
+def _fault_result(kind: participant_pb2.FaultKind.ValueType, error: DockyardError) -> participant_pb2.Result:
+    seconds = error.retry_after_seconds or 0
+    fault = participant_pb2.Fault(
+        kind=kind,
+        code=to_safe_text(error.code),
+        message=to_safe_text(error.message),
+        retry_after_ms=ceil_ms(min(seconds, RETRY_AFTER_SECONDS_MAX)) if seconds > 0 else 0,
+    )
+    return participant_pb2.Result(fault=fault)
