@@ -12,6 +12,7 @@ from typing import Any, Generic, TypeVar
 from dockyard.db.connection import Connection
 from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, sqlstate
 from dockyard.errors import HandlerTimeoutError
+from dockyard.runtime.progress import report_progress
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.telemetry.logs import get_logger
 
@@ -98,6 +99,7 @@ class Watchdog:
         self._name, coroutine = call.name, _call(call)
         seconds = (call.timeout_seconds or self._settings.handler_timeout_seconds) + self._settings.breakpoint_seconds
         timer = self._loop.call_later(seconds, self._time_out, seconds, coroutine) if seconds < math.inf else None
+        report_progress(seconds)
         try:
             result: R = await _run_in_context(coroutine, call.context.copy())
         finally:

@@ -30,7 +30,7 @@ from dockyard.participant.barrier import (
     InProgressVerdict,
     KeyReusedVerdict,
 )
-from dockyard.payloads import Codec
+from dockyard.payloads import Codec, check_size, to_safe_text
 
 T = TypeVar("T")
 
@@ -127,15 +127,16 @@ def encode_result(name: str, result: T, codec: Codec[T]) -> StoredResult:
         raise TypeError(f"{name} must return {codec.name}, but returned {type(result).__name__}")
     payload = codec.encode(result)
     try:
-        codec.decode(payload)
+        codec.decode(check_size(payload, "it"))
     except InvalidRequestError as error:
-        raise TypeError(f"{name} returned an {error.message}") from None
+        raise TypeError(f"the result of {name} cannot be stored: {error.message}") from None
     return StoredResult(payload)
 
 
 def to_stored(rejection: DockyardError) -> StoredResult:
     """Convert a rejection to its stored form."""
-    return StoredResult(None, rejection.code, rejection.message, dict(rejection.details))
+    details = {to_safe_text(key): to_safe_text(value) for key, value in rejection.details.items()}
+    return StoredResult(None, to_safe_text(rejection.code), to_safe_text(rejection.message), details)
 
 
 def to_rejection(stored: StoredResult) -> RejectedError:

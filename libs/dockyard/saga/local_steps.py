@@ -31,7 +31,7 @@ from dockyard.saga.definition import LOCAL, Decision, ExternalCall, LocalCall, S
 from dockyard.saga.log import LogAppendRequest, contains_nul
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import SagaRun
-from dockyard.saga.step_invoker import CommandContext
+from dockyard.saga.step_invoker import CommandContext, to_storable
 from dockyard.transaction import Transaction
 
 
@@ -152,6 +152,4 @@ def _plan_one(unit: UnitOfWork, work: _LocalWork, verdict: BarrierVerdict) -> Ne
 async def _call_handler(unit: UnitOfWork, work: _LocalWork, action_result: Any) -> StoredResult:
     assert work.call.handler is not None
     result = await work.call.handler(Transaction(unit, work.run.id, work.call.key), work.run, action_result)
-    if contains_nul(result):
-        raise TypeError(f"the result of {work.call.name} has a NUL character, which the saga log cannot store")
-    return StoredResult(result=result)
+    return StoredResult(result=to_storable(result))

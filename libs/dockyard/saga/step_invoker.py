@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from opentelemetry import trace
 
 from dockyard.errors import DockyardError, InDoubtError, RejectedError
+from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
@@ -110,11 +111,11 @@ class StepInvoker:
         except RejectedError as rejection:
             if rejection.code != REQUEST_FAILED:
                 self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
-            return StepRejected(step.name, rejection.code, _escape_nul(rejection.message), rejection.is_stored)
+            return StepRejected(step.name, to_safe_text(rejection.code), to_safe_text(rejection.message), rejection.is_stored)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
-            return StepFailed(step.name, context.attempt, kind, _escape_nul(message))
+            return StepFailed(step.name, context.attempt, kind, to_safe_text(message))
         return StepDone(step.name, result)
 
     async def _undo(self, step: Step, state: SagaState, context: CommandContext) -> AnyLogEntry:
@@ -123,7 +124,7 @@ class StepInvoker:
             result = await self._call(step.call_for("undo"), state, context)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.undo", error, started_at)
-            return UndoFailed(step.name, context.attempt, _escape_nul(f"{error.code}: {error.message}"), kind)
+            return UndoFailed(step.name, context.attempt, to_safe_text(f"{error.code}: {error.message}"), kind)
         return UndoDone(step.name, result)
 
     async def _call(self, call: SagaCall, state: SagaState, context: CommandContext) -> Any:
@@ -150,7 +151,7 @@ class StepInvoker:
         try:
             async with timeout:
                 result = await self._participants[call.participant].execute(call, context)
-            return _to_storable(result)
+            return to_storable(result)
         except DockyardError:
             raise
         except Exception as error:
@@ -204,12 +205,9 @@ def _with_request(call: SagaCall, state: SagaState, context: CommandContext) -> 
         raise RejectedError(message, code=REQUEST_FAILED) from error
 
 
-def _to_storable(result: Any) -> Any:
-    """Convert a result to built-in types. It fails the attempt if every write of its log entry would fail."""
+def to_storable(result: Any) -> Any:
+    """Convert a result to built-in types. It fails the attempt if the saga log cannot or should not store it."""
+    check_size(msgspec.json.encode(result), "the result", SAGA_VALUE_BYTES_MAX)
     if contains_nul(result):
         raise InDoubtError("the result has a NUL character, which the saga log cannot store", code="invalid-result")
     return msgspec.to_builtins(result)
-
-
-def _escape_nul(message: str) -> str:
-    return message.replace("\0", r"\0")
