@@ -11,10 +11,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from dockyard.execution.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
+from dockyard.execution.postgres_barrier import PostgresBarrier
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import Inbox
-from dockyard.participant.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
-from dockyard.participant.postgres_barrier import PostgresBarrier
 from dockyard.participant.safeguard_factories import SafeguardFactories
 from dockyard.participant.termination import AbortSagas, TransactionOutcome
 from dockyard.resilience.admission import AdmissionController

@@ -11,9 +11,9 @@ import grpc
 import httpx
 
 from dockyard import Action, DockyardError, Service, ServiceContext
+from dockyard.execution.barrier import Operation
 from dockyard.grpc.client import create_channel
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.runtime.clock import Clock

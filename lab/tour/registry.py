@@ -48,7 +48,7 @@ _STOPS = (
         demonstration="A client sends the same order three times with one key.",
         control="Each request has a new key.",
         experiment=transactions.idempotency,
-        code=["libs/dockyard/participant/barrier.py", "services/order/handlers.py"],
+        code=["libs/dockyard/execution/barrier.py", "services/order/handlers.py"],
         page="patterns.md#idempotency",
     ),
     Stop(

@@ -55,7 +55,7 @@ VIOLATIONS = {
     "pure-cores": [
         *((f"{path.parent.name}.domain", "asyncio") for path in ROOT.glob("services/*/domain.py")),
         ("dockyard.saga.state_machine", "time"),
-        ("dockyard.participant.barrier", "sqlalchemy"),
+        ("dockyard.execution.barrier", "sqlalchemy"),
         ("order.domain", "dockyard.db"),
     ],
     "services-without-tools": [

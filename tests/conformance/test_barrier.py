@@ -9,7 +9,7 @@ import pytest_asyncio
 from sqlalchemy import text
 
 from dockyard.db.database import Database
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
@@ -21,7 +21,7 @@ from dockyard.participant.barrier import (
     KeyReusedVerdict,
     Operation,
 )
-from dockyard.participant.postgres_barrier import PostgresBarrier
+from dockyard.execution.postgres_barrier import PostgresBarrier
 from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
 from tests.waiting import until

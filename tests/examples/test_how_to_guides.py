@@ -15,7 +15,7 @@ from fastapi import FastAPI, Header, Response
 
 from dockyard import RejectedError, Service
 from dockyard.db import migrate
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.testing.running_system import RunningSystem, run_system
 from dockyard_cli.cli import load_all_commands
 from dockyard_cli.system import System

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,

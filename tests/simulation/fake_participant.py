@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from dockyard.errors import RejectedError
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,

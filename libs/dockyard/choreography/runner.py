@@ -13,13 +13,13 @@ from dockyard.choreography.flow import find_duplicate_rules
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import DockyardError, InvalidRequestError, RejectedError, StartupError, TransactionExpiredError
+from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation
+from dockyard.execution.results import from_outcome, known_result, record_outcomes, to_stored
 from dockyard.grpc.validation import validate_message
 from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.participant.pending_outcomes import OutcomeListeners, Pending, RecordedOutcomes
-from dockyard.participant.results import from_outcome, known_result, record_outcomes, to_stored
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context

@@ -11,9 +11,9 @@ from opentelemetry.context import Context, get_current
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation, build_claim_request
 from dockyard.execution.watchdog import HandlerCall
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import BarrierClaimRequest, BarrierKey, Operation, build_claim_request
 from dockyard.telemetry.tracing import current_traceparent, use_context
 from dockyard.transaction import Transaction
 

@@ -12,16 +12,9 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import InDoubtError, InvalidRequestError, RejectedError, StartupError
+from dockyard.execution.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
 from dockyard.execution.executor import Executor, HandlerOptions
-from dockyard.execution.signatures import check_handler, name_of
-from dockyard.participant.action import Action
-from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
-from dockyard.participant.commands import PrefetchFunction
-from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
-from dockyard.participant.registered_action import RegisteredAction
-from dockyard.participant.results import (
+from dockyard.execution.results import (
     NO_EFFECT,
     NewCall,
     Outcome,
@@ -32,6 +25,13 @@ from dockyard.participant.results import (
     run_once,
     to_result,
 )
+from dockyard.execution.signatures import check_handler, name_of
+from dockyard.participant.action import Action
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.audit_trail import ActionLabels
+from dockyard.participant.commands import PrefetchFunction
+from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
+from dockyard.participant.registered_action import RegisteredAction
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.transaction import Transaction
 

@@ -13,9 +13,9 @@ from sqlalchemy import text
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.connection import Connection
-from dockyard.participant.barrier import Operation
-from dockyard.participant.postgres_barrier import may_be_purged_sql
-from dockyard.participant.results import NO_EFFECT, StoredResult
+from dockyard.execution.barrier import Operation
+from dockyard.execution.postgres_barrier import may_be_purged_sql
+from dockyard.execution.results import NO_EFFECT, StoredResult
 from dockyard.v1 import participant_pb2
 
 ROWS_MAX = 100

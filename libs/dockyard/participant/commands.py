@@ -9,11 +9,7 @@ from typing import Any, Generic, TypeVar, cast, get_type_hints
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import RequestInProgressError
-from dockyard.execution.cohorts import CohortScheduler
-from dockyard.execution.executor import Executor, HandlerOptions, KeyedLocks
-from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import HandlerCall, run_handler
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierVerdict,
@@ -21,7 +17,9 @@ from dockyard.participant.barrier import (
     Operation,
     build_claim_request,
 )
-from dockyard.participant.results import (
+from dockyard.execution.cohorts import CohortScheduler
+from dockyard.execution.executor import Executor, HandlerOptions, KeyedLocks
+from dockyard.execution.results import (
     NO_EFFECT,
     NewCall,
     Outcome,
@@ -32,6 +30,8 @@ from dockyard.participant.results import (
     run_once,
     to_result,
 )
+from dockyard.execution.signatures import check_handler, name_of
+from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.retention import KeepKeys, KeyPurge, start_key_purge
 from dockyard.payloads import Codec, codec_for
 from dockyard.runtime.request_context import callers_key

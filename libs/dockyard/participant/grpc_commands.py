@@ -23,10 +23,10 @@ from dockyard.errors import (
     UnavailableError,
     ceil_ms,
 )
+from dockyard.execution.barrier import Operation
 from dockyard.grpc.validation import validate_message
 from dockyard.participant.action import Action, RequestT
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.payloads import check_size, to_safe_text
 from dockyard.runtime.clock import SystemClock, fail_on_stray_cancellation

@@ -13,8 +13,8 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
+from dockyard.execution.results import StoredResult
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.results import StoredResult
 
 HOLD_NOT_FOUND = StoredResult(
     code="hold-not-found", message="the transaction has no held or prepared action to confirm"

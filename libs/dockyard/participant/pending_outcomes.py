@@ -5,7 +5,7 @@ from typing import Any
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.participant.barrier import BarrierKey
+from dockyard.execution.barrier import BarrierKey
 
 # Commands with their outcomes: the action's result, None, or a `RejectedError`.
 RecordedOutcomes = Sequence[tuple[BarrierKey, Any]]

@@ -10,14 +10,14 @@ from sqlalchemy import text
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import PermissionDeniedError, TransactionExpiredError
+from dockyard.execution.barrier import LOCAL_STEP_PREFIX, Operation
 from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.results import NO_EFFECT, StoredResult, encode_result
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.barrier import LOCAL_STEP_PREFIX, Operation
 from dockyard.participant.commands import bind_key, key_transaction_id
-from dockyard.participant.results import NO_EFFECT, StoredResult, encode_result
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.runtime.ids import is_sortable_id
 from dockyard.runtime.request_context import callers_key

@@ -15,7 +15,7 @@ from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps, PurgeTask
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.participant.results import StoredResult
+from dockyard.execution.results import StoredResult
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.runtime.ids import min_id_at
 

@@ -13,8 +13,8 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import AuditTrail, read_trail
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.participant.retention import start_key_purge, start_transaction_purge
-from dockyard.participant.two_phase import gid_prefix
 from dockyard.participant.termination import HoldResolver
+from dockyard.participant.two_phase import gid_prefix
 
 if TYPE_CHECKING:
     from dockyard.participant.registered_action import RegisteredAction

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from dockyard.db.connection import Connection
+from dockyard.execution.barrier import IdempotencyBarrier
+from dockyard.execution.postgres_barrier import PostgresBarrier
 from dockyard.messaging.inbox import Inbox
-from dockyard.participant.barrier import IdempotencyBarrier
-from dockyard.participant.postgres_barrier import PostgresBarrier
 from dockyard.participant.termination import DecisionPolicy, cancel_durably
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy

@@ -18,8 +18,7 @@ from dockyard.auth.routes import READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.errors import InvalidRequestError
 from dockyard.grpc.multiplexer import split_by_size
-from dockyard.participant.audit_trail import AuditTrail
-from dockyard.participant.audit_trail import AuditTrailOut, trail_to_proto, trail_to_response
+from dockyard.participant.audit_trail import AuditTrail, trail_to_proto
 from dockyard.participant.grpc_commands import (
     COMMANDS_MAX,
     ActionDispatcher,
@@ -234,9 +233,8 @@ def trail_router(service: str, get_context: Callable[[], ServiceContext]) -> API
     router = APIRouter(prefix="/v1", tags=[service])
 
     @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
-    async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
+    async def get_trail(transaction_id: TransactionId) -> AuditTrail:
         """Get what this service did for a distributed transaction, including how long it held or locked resources."""
-        trail = await get_context().get(ParticipantRuntime).get_trail(transaction_id)
-        return trail_to_response(transaction_id, trail)
+        return await get_context().get(ParticipantRuntime).get_trail(transaction_id)
 
     return router

@@ -17,9 +17,9 @@ from sqlalchemy import text
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.telemetry.logs import get_logger
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc

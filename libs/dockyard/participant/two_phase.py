@@ -15,12 +15,12 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.errors import sqlstate
 from dockyard.errors import InvalidRequestError, OverloadedError, RejectedError, UnavailableError
+from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import Executor, KeyedLocks
+from dockyard.execution.results import Outcome, StoredResult, key_reused_error
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.holds import add_holds
-from dockyard.participant.results import Outcome, StoredResult, key_reused_error
 from dockyard.runtime.batching import MONOTONIC
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 

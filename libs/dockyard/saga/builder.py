@@ -15,9 +15,9 @@ import pydantic
 from google.protobuf.message import Message
 
 from dockyard.core.execution_mode import ExecutionMode
+from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import check_handler, check_plain_function, name_of
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import Operation
 from dockyard.payloads import Codec
 from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, compile_saga
 from dockyard.saga.definition import (
@@ -25,7 +25,7 @@ from dockyard.saga.definition import (
     NOTHING_TO_UNDO,
     TIMEOUT_SECONDS,
     Decision,
-    ExternalCall,
+    ExternalStepCall,
     InvalidSagaDefinitionError,
     LocalCall,
     RemoteCall,
@@ -95,7 +95,7 @@ class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
     def compensate(self, function: ExternalFunction[InputT, None]) -> ExternalFunction[InputT, None]:
         """Declare the compensation `(run)`. It may run more than once, and also if the step never took effect."""
         check_handler(function, "run")
-        self._declaration.add_compensation(self.name, ExternalCall(function))
+        self._declaration.add_compensation(self.name, ExternalStepCall(function))
         return function
 
 
@@ -504,7 +504,9 @@ def _external_step(function: ExternalFunction[Any, Any], name: str, kind: StepKi
     async def handler(run: SagaRun[Any]) -> Any:
         return codec.to_json(await function(run))
 
-    return Step(name or _step_name_of(function), ExternalCall(handler, timeout_seconds), kind=kind, result_codec=codec)
+    return Step(
+        name or _step_name_of(function), ExternalStepCall(handler, timeout_seconds), kind=kind, result_codec=codec
+    )
 
 
 def _step_name_of(function: Callable[..., Any]) -> str:

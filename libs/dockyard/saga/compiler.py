@@ -11,7 +11,7 @@ from types import NoneType
 from typing import Any
 
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.payloads import Codec
 from dockyard.saga.definition import (
     NOTHING_TO_UNDO,

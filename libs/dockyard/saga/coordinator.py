@@ -10,8 +10,8 @@ from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, literal_
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import InDoubtError
+from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import Operation
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.failpoints import declare_failpoints

@@ -12,8 +12,8 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal
 
 from dockyard.core.execution_mode import ExecutionMode
+from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import Operation
 from dockyard.payloads import Codec
 from dockyard.saga.run import Failure, SagaRun, SagaStep
 
@@ -128,7 +128,7 @@ class LocalCall:
 
 
 @dataclass(frozen=True, slots=True)
-class ExternalCall:
+class ExternalStepCall:
     """A function that runs outside any transaction, and returns its result as built-in types."""
 
     participant: ClassVar[str] = EXTERNAL
@@ -137,7 +137,7 @@ class ExternalCall:
     timeout_seconds: float = TIMEOUT_SECONDS
 
 
-SagaCall = RemoteCall | LocalCall | ExternalCall
+SagaCall = RemoteCall | LocalCall | ExternalStepCall
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,7 +33,7 @@ from dockyard.errors import (
     OverloadedError,
     UnavailableError,
 )
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import declare_failpoints, failpoint

@@ -13,9 +13,7 @@ from typing import Any
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.execution.executor import Executor
-from dockyard.execution.watchdog import HandlerCall, run_handler
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     LOCAL_STEP_PREFIX,
     BarrierClaimRequest,
     BarrierKey,
@@ -24,11 +22,13 @@ from dockyard.participant.barrier import (
     InProgressVerdict,
     Operation,
 )
-from dockyard.participant.results import NO_EFFECT, NewCall, Outcome, StoredResult, known_result, run_once, to_rejection
+from dockyard.execution.executor import Executor
+from dockyard.execution.results import NO_EFFECT, NewCall, Outcome, StoredResult, known_result, run_once, to_rejection
+from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga import decisions
-from dockyard.saga.definition import LOCAL, Decision, ExternalCall, LocalCall, SagaCall
-from dockyard.saga.log import LogAppendRequest, contains_nul
+from dockyard.saga.definition import LOCAL, Decision, ExternalStepCall, LocalCall, SagaCall
+from dockyard.saga.log import LogAppendRequest
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import SagaRun
 from dockyard.saga.step_invoker import CommandContext, to_storable
@@ -86,7 +86,7 @@ class ExternalStepRunner:
 
     async def execute(self, call: SagaCall, context: CommandContext) -> Any:
         """Call an external step's function, and return its result as built-in types."""
-        assert isinstance(call, ExternalCall) and context.run is not None
+        assert isinstance(call, ExternalStepCall) and context.run is not None
         # The step's own timeout applies. It counts as an outage of the outside system.
         handler_call = HandlerCall(context.step, partial(call.handler, context.run), math.inf)
         return await run_handler(self._settings, None, handler_call)

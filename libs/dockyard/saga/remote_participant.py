@@ -15,15 +15,13 @@ from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
-    PayloadTooLargeError,
     RejectedError,
     UnavailableError,
 )
+from dockyard.execution.barrier import Operation
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import Operation
 from dockyard.participant.grpc_commands import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
-from dockyard.payloads import check_size
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
@@ -235,14 +233,6 @@ class RemoteParticipant:
             _to_pending_result(result) if isinstance(result, asyncio.Future) else _parse_result(result)
             for result in results
         ]
-
-
-def _encode_request(action: Action[Any, Any], request: Any) -> bytes:
-    """Encode an action's request, or reject one that is too large as its participant would."""
-    try:
-        return check_size(action.request_codec.encode(request), f"the request of {action.name}")
-    except PayloadTooLargeError as error:
-        raise RejectedError(error.message, code=error.code) from error
 
 
 def _batch_key(command: _PendingCommand) -> Hashable:

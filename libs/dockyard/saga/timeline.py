@@ -17,9 +17,8 @@ from dockyard.saga.admin.types import (
     TransactionStatus,
     TransactionSummary,
 )
-from dockyard.saga.definition import Decision, LocalCall, RemoteCall
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import SagaPlan, Step, StepKind
+from dockyard.saga.definition import Decision, LocalCall, RemoteCall, SagaPlan, Step, StepKind
 from dockyard.saga.log import LogRecord, StoredSaga
 from dockyard.saga.log_entries import (
     AnyLogEntry,

@@ -15,7 +15,7 @@ from datetime import datetime
 from opentelemetry import trace
 from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.saga import log_entries
 from dockyard.saga.definition import Step
 from dockyard.saga.log import PARKED, LogRecord, SagaInstance

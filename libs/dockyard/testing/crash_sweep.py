@@ -5,7 +5,7 @@ from typing import Any
 
 from dockyard.core.context import commit_failpoints
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.participant.two_phase import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
 from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga

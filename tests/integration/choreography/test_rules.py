@@ -14,7 +14,7 @@ from dockyard.choreography import ActionRule, CompensationRule, Publish, Rule
 from dockyard.choreography.runner import CompensationRejectedError
 from dockyard.db import migrate
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
-from dockyard.participant.barrier import BarrierKey, Operation
+from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.participant.pending_outcomes import OutcomeListeners, Pending
 from dockyard.participant.registered_action import RegisteredAction
 from dockyard.telemetry.tracing import parse_trace_id

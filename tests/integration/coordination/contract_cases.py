@@ -14,7 +14,7 @@ import grpc
 
 from dockyard import Action, ExecutionMode
 from dockyard.errors import RequestInProgressError
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.payloads import codec_for
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO

@@ -7,9 +7,9 @@ import pytest
 
 from dockyard import Action, ExecutionMode, InvalidRequestError, RejectedError, Service, Transaction
 from dockyard.errors import IdempotencyKeyReusedError, InDoubtError, StartupError
+from dockyard.execution.barrier import Operation
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.runtime import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Reservation, Rooms, reserve
 from tests.participant_commands import make_command, send_batch, summarise

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from dockyard import ExecutionMode, RejectedError, Service
+from dockyard.execution.barrier import Operation
 from dockyard.participant import ActionBatch
-from dockyard.participant.barrier import Operation
 from tests.integration.participant.hotels import RESERVE, Entry, Reservation, Rooms
 from tests.running_service import RunningService, describe, run_service, together
 

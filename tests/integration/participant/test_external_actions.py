@@ -21,9 +21,9 @@ from dockyard import (
     UnavailableError,
 )
 from dockyard.errors import StartupError
+from dockyard.execution.barrier import Operation
 from dockyard.participant import ExternalActionHandler, ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime

@@ -9,8 +9,8 @@ import pytest
 
 from dockyard import ExecutionMode
 from dockyard.errors import RejectedError
+from dockyard.execution.barrier import Operation
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, HoldResolver, TransactionOutcome
 from dockyard.participant.two_phase import TwoPhaseResource

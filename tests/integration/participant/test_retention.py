@@ -8,7 +8,7 @@ import pytest
 
 from dockyard import ExecutionMode, UnavailableError
 from dockyard.db.purge import BATCH_SIZE_MAX
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from dockyard.participant.retention import KeyPurge, TransactionPurge, start_key_purge, start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome

@@ -6,7 +6,7 @@ from sqlalchemy import text
 
 from dockyard import ExecutionMode, UnavailableError
 from dockyard.db.errors import DEADLOCK
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from tests.integration.participant.hotels import RESERVE, Rooms, service
 from tests.running_service import RunningService, run_service, together
 

@@ -5,7 +5,7 @@ from tests.mutants.mutant import Mutant
 MUTANTS = (
     Mutant(
         "the barrier checks before it inserts",
-        "libs/dockyard/participant/postgres_barrier.py",
+        "libs/dockyard/execution/postgres_barrier.py",
         "        inserted = await self._insert(new_rows)\n",
         "        stored = await self._load_existing([request.key for request, _ in new_rows])\n"
         "        inserted = dict.fromkeys({request.key for request, _ in new_rows} - stored.keys(), False)\n"
@@ -14,7 +14,7 @@ MUTANTS = (
     ),
     Mutant(
         "a compensation does not block its late action",
-        "libs/dockyard/participant/postgres_barrier.py",
+        "libs/dockyard/execution/postgres_barrier.py",
         "        inserted = await self._insert(new_rows)\n",
         "        do_keys = [request.key for request, _ in new_rows[len(requests) :]]\n"
         "        inserted = await self._insert(new_rows[: len(requests)])\n"
@@ -23,14 +23,14 @@ MUTANTS = (
     ),
     Mutant(
         "an action runs after its compensation",
-        "libs/dockyard/participant/barrier.py",
+        "libs/dockyard/execution/barrier.py",
         "return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()",
         "return InProgressVerdict()",
         ("tests/conformance/test_barrier.py::test_empty_compensation_suspends_its_action",),
     ),
     Mutant(
         "a result is replayed for a different request",
-        "libs/dockyard/participant/barrier.py",
+        "libs/dockyard/execution/barrier.py",
         "    if own_row.fingerprint != request.fingerprint:\n"
         "        return KeyReusedVerdict()\n"
         "    return InProgressVerdict()",
@@ -41,35 +41,35 @@ MUTANTS = (
     ),
     Mutant(
         "the result is not stored",
-        "libs/dockyard/participant/postgres_barrier.py",
+        "libs/dockyard/execution/postgres_barrier.py",
         "SET result = given.result",
         "SET result = barrier.result",
         ("tests/conformance/test_barrier.py::test_duplicate_claim_replays_the_stored_result",),
     ),
     Mutant(
         "a compensation does not get the result of its action",
-        "libs/dockyard/participant/barrier.py",
+        "libs/dockyard/execution/barrier.py",
         "FirstAttemptVerdict(do_row.result)\n        if inserted and do_row.result is not None",
         "FirstAttemptVerdict()\n        if True",
         ("tests/conformance/test_barrier.py::test_undo_claim_carries_the_result_of_its_do",),
     ),
     Mutant(
         "an unused claim is not released",
-        "libs/dockyard/participant/postgres_barrier.py",
+        "libs/dockyard/execution/postgres_barrier.py",
         "await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))",
         "await self._load_existing(keys)",
         ("tests/conformance/test_barrier.py::test_released_claim_leaves_no_record",),
     ),
     Mutant(
         "a purged action runs again",
-        "libs/dockyard/participant/barrier.py",
+        "libs/dockyard/execution/barrier.py",
         "if may_be_purged and request.key.operation is Operation.DO",
         "if False",
         ("tests/integration/participant/test_retention.py::test_action_after_the_purge_is_rejected_as_expired",),
     ),
     Mutant(
         "a purged action cannot be compensated",
-        "libs/dockyard/participant/barrier.py",
+        "libs/dockyard/execution/barrier.py",
         "return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()",
         "return EmptyCompensationVerdict()",
         ("tests/integration/participant/test_retention.py::test_effect_is_compensated_once_after_the_purge",),
@@ -85,7 +85,7 @@ MUTANTS = (
     ),
     Mutant(
         "a failed command keeps its idempotency key",
-        "libs/dockyard/participant/results.py",
+        "libs/dockyard/execution/results.py",
         "for key, outcome in new if isinstance(outcome, Exception)]",
         "for key, outcome in new if False]",
         (

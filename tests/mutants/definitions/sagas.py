@@ -115,7 +115,7 @@ MUTANTS = (
     ),
     Mutant(
         "a participant reports no rejection as stored",
-        "libs/dockyard/participant/results.py",
+        "libs/dockyard/execution/results.py",
         "details=outcome.details, is_stored=True",
         "details=outcome.details",
         (f"{UNSTORED_REJECTIONS}::test_stored_rejection_of_the_pivot_fails_the_saga",),
@@ -131,7 +131,7 @@ MUTANTS = (
     ),
     Mutant(
         "a result that cannot be decoded is reported as a rejection",
-        "libs/dockyard/participant/results.py",
+        "libs/dockyard/execution/results.py",
         "except InvalidRequestError as error:",
         "except () as error:",
         (f"{UNSTORED_REJECTIONS}::test_result_that_cannot_be_decoded_is_not_a_rejection",),

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from dockyard import ExecutionMode
 from dockyard.choreography import ActionRule, Publish, Rule
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 from shop.checkout_steps import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS, STEPS
 from tests.shop_choreography import RULES
 from tests.unit.checkout_model_checking import order_state_transitions

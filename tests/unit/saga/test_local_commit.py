@@ -9,11 +9,11 @@ from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
 import pytest
+from dockyard.saga.local_step_commit import LocalStepCommit
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.saga.definition import SagaCall, SagaPlan
 from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
-from dockyard.saga.local_step_commit import LocalStepCommit
 from dockyard.saga.log import ENDED, PARKED, LogAppendRequest
 from dockyard.saga.step_invoker import CommandContext
 from tests.simulation.fake_participant import DeliverCommandCallback, advance_time, run_until_idle

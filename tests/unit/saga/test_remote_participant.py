@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from dockyard import ExecutionMode
 from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.execution.barrier import Operation
 from dockyard.grpc.multiplexer import StreamLostError
 from dockyard.participant.action import Action
-from dockyard.participant.barrier import Operation
 from dockyard.resilience.call_policy import COMMAND_HEDGE_DELAY_SECONDS, CallPolicy
 from dockyard.resilience.deadline import Deadline
 from dockyard.saga.definition import RemoteCall

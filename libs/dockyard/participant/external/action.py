@@ -9,6 +9,7 @@ from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.errors import RejectedError, StartupError
 from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.results import from_outcome, to_result
 from dockyard.execution.signatures import check_handler
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
@@ -22,7 +23,6 @@ from dockyard.participant.external.recovery import CallRecovery
 from dockyard.participant.external.transactions import Waiting
 from dockyard.participant.pending_outcomes import Pending
 from dockyard.participant.registered_action import RegisteredAction
-from dockyard.participant.results import from_outcome, to_result
 from dockyard.runtime.failpoints import declare_failpoints
 
 RequestT = TypeVar("RequestT")

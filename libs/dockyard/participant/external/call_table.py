@@ -14,12 +14,12 @@ from sqlalchemy import text
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
+from dockyard.execution.barrier import BarrierKey, Operation
+from dockyard.execution.results import StoredResult
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import BarrierKey, Operation
 from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
-from dockyard.participant.results import StoredResult
 
 _COLUMNS = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
 # The first condition is redundant. Without it, a plan made while a table is small may scan its whole index.

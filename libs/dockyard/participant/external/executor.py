@@ -10,11 +10,12 @@ from msgspec.structs import replace
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, HandlerTimeoutError, InDoubtError, RejectedError
+from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import Executor
+from dockyard.execution.results import NO_EFFECT, Outcome, StoredResult, encode_result, to_stored
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import Operation
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
@@ -24,7 +25,6 @@ from dockyard.participant.external.functions import (
 )
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.transactions import CallRecorder, CompletedCall, Progress, Waiting
-from dockyard.participant.results import NO_EFFECT, Outcome, StoredResult, encode_result, to_stored
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_context import current_request, use_request_context

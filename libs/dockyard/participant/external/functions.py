@@ -8,12 +8,12 @@ from typing import Any, Generic, TypeVar
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import InDoubtError, InvalidRequestError
 from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.results import StoredResult
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.results import StoredResult
 from dockyard.transaction import Transaction
 
 T = TypeVar("T")

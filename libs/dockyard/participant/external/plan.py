@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.participant.barrier import Operation
+from dockyard.execution.barrier import Operation
 
 
 class CallKind(StrEnum):

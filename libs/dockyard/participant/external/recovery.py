@@ -6,9 +6,9 @@ from typing import Any
 
 from dockyard.core.context import ServiceContext
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.execution.barrier import BarrierKey
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.barrier import BarrierKey
 from dockyard.participant.external.call_table import list_old_calls
 from dockyard.participant.external.functions import ManualActionRequiredError
 from dockyard.telemetry.logs import get_logger

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from dockyard.errors import ConflictError, DockyardError
+from dockyard.execution.barrier import Operation
 from dockyard.participant.audit_trail import ActiveEffect, AuditTrail
-from dockyard.participant.barrier import Operation
 from dockyard.saga.admin.types import OperatorActionType, OperatorRequest
 from dockyard.saga.definition import Decision, LocalCall, RemoteCall, Step, StepKind
 from dockyard.saga.log_entries import CancelRequested, ForceClosed, Resumed, Skipped

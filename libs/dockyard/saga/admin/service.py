@@ -13,7 +13,14 @@ from sqlalchemy import text
 
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
-from dockyard.errors import ConflictError, DockyardError, IdempotencyKeyReusedError, InvalidRequestError, NotFoundError
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    HandlerTimeoutError,
+    IdempotencyKeyReusedError,
+    InvalidRequestError,
+    NotFoundError,
+)
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
 from dockyard.participant.audit_trail import AuditTrail, trail_from_proto
 from dockyard.runtime.request_context import callers_key
@@ -34,7 +41,7 @@ from dockyard.saga.admin.types import (
     TransactionSummary,
 )
 from dockyard.saga.definition import Decision
-from dockyard.saga.local_steps import LocalWork, run_local_calls
+from dockyard.saga.local_steps import run_in_unit
 from dockyard.saga.log import ENDED, LogAppendRequest, LogConflictError, LogRecord, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Skipped
 from dockyard.saga.postgres_log import append_records
@@ -204,7 +211,7 @@ class TransactionAdmin:
         """
         draft = self._draft(request)
         try:
-            action = await self._act(request, draft)
+            action = await self._act(request, draft, frozenset())
         except (ConflictError, IdempotencyKeyReusedError, NotFoundError) as error:
             rejected = replace(draft, outcome=f"rejected: {error.code}")
             _log_action("admin action rejected", rejected)
@@ -213,7 +220,16 @@ class TransactionAdmin:
             raise
         return OperatorActionResult(action, await self._get_summary(request.transaction_id))
 
-    async def _act(self, request: OperatorRequest, draft: OperatorAction) -> OperatorAction:
+    async def _act(self, request: OperatorRequest, draft: OperatorAction, skipped: frozenset[str]) -> OperatorAction:
+        """Execute an action. A forced close starts again without each local step whose timeout has rolled it back."""
+        try:
+            return await self._try_action(request, draft, skipped)
+        except _StepTimedOutError as error:
+            return await self._act(request, draft, skipped | {error.step})
+
+    async def _try_action(
+        self, request: OperatorRequest, draft: OperatorAction, skipped: frozenset[str]
+    ) -> OperatorAction:
         target = await self._load_target(request.transaction_id)
         # Before the database transaction, which must not wait for other services.
         reports = await self._fetch_reports(request, target)
@@ -223,7 +239,7 @@ class TransactionAdmin:
                 return previous
             tx = Transaction(unit, transaction_id_of(request.transaction_id))
             if isinstance(target, SagaTarget):
-                applied = await self._apply_to_saga(tx, request, target)
+                applied = await self._apply_to_saga(tx, request, target, skipped)
             else:
                 applied = await self._apply_to_other(tx, request, target)
             if not request.force:
@@ -237,7 +253,9 @@ class TransactionAdmin:
             await self._runtime.executor.resume(request.transaction_id)
         return action
 
-    async def _apply_to_saga(self, tx: Transaction, request: OperatorRequest, target: SagaTarget) -> _Applied:
+    async def _apply_to_saga(
+        self, tx: Transaction, request: OperatorRequest, target: SagaTarget, skipped: frozenset[str]
+    ) -> _Applied:
         saga_id, outcome = request.transaction_id, OUTCOMES[request.action_type]
         row = await decisions.lock(tx.connection, saga_id)
         decision = Decision(row.decision)
@@ -251,7 +269,7 @@ class TransactionAdmin:
         if request.action_type is OperatorActionType.COMPENSATE:
             await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT)
         if request.action_type is OperatorActionType.CLOSE:
-            await _close(tx, request, target, decision)
+            await _close(tx, request, target, decision, skipped)
             tx.after_commit(partial(self._runtime.announce_close, saga_id))
             outcome = "closed-completed" if target.completes(decision) else outcome
             return _Applied(outcome, rules.expect_after_close(target, decision))
@@ -346,7 +364,17 @@ async def _append_entries(tx: Transaction, stored: StoredSaga, entries: Sequence
         raise _concurrent_update_error() from None
 
 
-async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, decision: Decision) -> None:
+class _StepTimedOutError(Exception):
+    """An error for a local step of a forced close that has timed out, which has ended the transaction."""
+
+    def __init__(self, step: str) -> None:
+        super().__init__(step)
+        self.step = step
+
+
+async def _close(
+    tx: Transaction, request: OperatorRequest, target: SagaTarget, decision: Decision, skipped: frozenset[str]
+) -> None:
     """Run the local steps or compensations that a closed saga still needs. A forced close ignores their failures."""
     instance = target.stored.instance
     run = target.saga.plan.new_run(instance.saga_id, instance.input, target.state.results)
@@ -354,13 +382,22 @@ async def _close(tx: Transaction, request: OperatorRequest, target: SagaTarget, 
         run = run.failed_with(rules.get_closing_failure(target))
         await decisions.record(tx.connection, {instance.saga_id: Decision.ABORT})
     for call in rules.list_closing_calls(target, decision):
-        (outcome,) = await run_local_calls(tx.unit, [LocalWork(call, run, tx.traceparent)])
-        if isinstance(outcome, DockyardError) and not request.force:
-            raise ConflictError(
-                f"the local step {call.key} failed: {outcome.message}; use `force` to close without it",
-                code="steps-outstanding",
-                details={"outstanding": call.key},
-            )
+        try:
+            if call.key not in skipped:
+                await run_in_unit(tx.unit, call, run)
+        except Exception as error:
+            if tx.connection.is_closed and not isinstance(error, HandlerTimeoutError):
+                raise
+            log.exception("local step failed while a saga was closed", extra={"saga_id": run.saga_id, "step": call.key})
+            if not request.force:
+                message = error.message if isinstance(error, DockyardError) else f"{type(error).__name__}: {error}"
+                raise ConflictError(
+                    f"the local step {call.key} failed: {message}; use `force` to close without it",
+                    code="steps-outstanding",
+                    details={"outstanding": call.key},
+                ) from error
+            if tx.connection.is_closed:
+                raise _StepTimedOutError(call.key) from error
 
 
 def _concurrent_update_error() -> ConflictError:

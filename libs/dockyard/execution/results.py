@@ -15,9 +15,7 @@ from dockyard.errors import (
     RejectedError,
     TransactionExpiredError,
 )
-from dockyard.execution.calls import call_handlers
-from dockyard.execution.watchdog import HandlerCall
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
@@ -30,6 +28,8 @@ from dockyard.participant.barrier import (
     InProgressVerdict,
     KeyReusedVerdict,
 )
+from dockyard.execution.calls import call_handlers
+from dockyard.execution.watchdog import HandlerCall
 from dockyard.payloads import Codec, check_size, to_safe_text
 
 T = TypeVar("T")

@@ -1,6 +1,6 @@
 """The PostgreSQL idempotency barrier, which detects duplicate commands with a table in the service's database.
 
-`dockyard.participant.barrier` describes the algorithm. See docs/patterns.md.
+`dockyard.execution.barrier` describes the algorithm. See docs/patterns.md.
 """
 
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from sqlalchemy import text
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
-from dockyard.participant.barrier import (
+from dockyard.execution.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,
