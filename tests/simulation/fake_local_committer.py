@@ -1,10 +1,10 @@
 """An in-memory fake of the saga local commit, which stores a step's effect and its log entries atomically."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable
 
-from dockyard.errors import RejectedError
-from dockyard.saga.local_step_commit import LocalStepCommit
-from dockyard.saga.log import LogAppendRequest
+from dockyard.saga.definition import SagaCall
+from dockyard.saga.log import LogAppendRequest, LogConflictError
+from dockyard.saga.step_invoker import CommandContext
 from tests.fakes.saga_log import MemorySagaLog
 from tests.simulation.fake_participant import FakeParticipant
 
@@ -31,33 +31,12 @@ class MemoryLocalCommitter:
         self._after = after
         self.committed: list[str] = []
 
-    async def commit(
-        self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
-    ) -> Collection[str] | None:
+    async def commit(self, call: SagaCall, context: CommandContext, log_append: LogAppendRequest) -> None:
+        """Apply a step in the coordinator's own store with its log entries. None of the awaited calls suspends."""
         self._before()
-        if not all(self._log.can_append(log_append) for log_append in appends):
-            return None
-        await self._log.write(appends)
-        committed_ids = [
-            local_commit.log_append.saga_id for local_commit in commits if await self._commit_one(local_commit)
-        ]
-        self.committed += committed_ids
+        if not self._log.can_append(log_append):
+            raise LogConflictError([log_append.saga_id])
+        await self._shop.execute_locally(context)
+        assert not await self._log.write([log_append])
+        self.committed.append(log_append.saga_id)
         self._after()
-        return committed_ids
-
-    async def _commit_one(self, local_commit: LocalStepCommit) -> bool:
-        """Apply a saga step in the coordinator's own store with its log entries, and return whether both committed.
-
-        This is atomic because none of the awaited calls suspends.
-        """
-        stored = (await self._log.load([local_commit.log_append.saga_id]))[local_commit.log_append.saga_id]
-        if {record.seq for record in stored.records} & {record.seq for record in local_commit.log_append.records}:
-            return False
-        if not self._log.can_append(local_commit.log_append):
-            return False
-        try:
-            await self._shop.execute_locally(local_commit.context)
-        except RejectedError:
-            return False
-        assert not await self._log.write([local_commit.log_append])
-        return True

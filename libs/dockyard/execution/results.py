@@ -111,8 +111,11 @@ async def run_once(
     plans = await plan({request: verdicts.get(request, FirstAttemptVerdict()) for request in requests})
     outcomes = {request: item for request, item in plans.items() if not isinstance(item, NewCall)}
     new = {request: item for request, item in plans.items() if isinstance(item, NewCall)}
-    load = None if prefetch is None else lambda part: prefetch(list(new)[part])
-    values = await call_handlers(unit, [item.call for item in new.values()], load)
+
+    async def load(part: slice) -> object:
+        return prefetch and await prefetch(list(new)[part])
+
+    values = await call_handlers(unit, [item.call for item in new.values()], prefetch and load)
     for (request, item), value in zip(new.items(), values, strict=True):
         outcomes[request] = to_stored(value) if isinstance(value, RejectedError) and item.is_rejection_final else value
     await record_outcomes(

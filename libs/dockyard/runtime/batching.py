@@ -110,9 +110,6 @@ class Batcher(Generic[C, R]):
         linger: Delays a batch to collect more items. It is evaluated again on each new item and on `recheck_linger`. It
             does not apply to full batches, to blocked items, or during `drain`.
         monotonic: Returns the monotonic time in seconds.
-
-    Attributes:
-        on_dropped: Called for each item that was never started because its caller was cancelled.
     """
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
@@ -149,7 +146,6 @@ class Batcher(Generic[C, R]):
         self._rank = rank
         self._linger = linger
         self._wakeup = asyncio.Event()
-        self.on_dropped: Callable[[C], None] = lambda item: None
         self._on_key_released: Callable[[Hashable], None] = lambda key: None
         self._blocked_batcher: Batcher[C, R] | None = None
         if blocked_handler is not None:
@@ -297,8 +293,6 @@ class Batcher(Generic[C, R]):
         while self._queue and len(batch) < self._batch_size_max:
             entry = self._queue.popleft()
             if entry.future is not None and entry.future.done():
-                if entry.future.cancelled():
-                    self.on_dropped(entry.item)
                 continue
             if entry.deadline <= now or entry.request.is_expired(now):
                 self._resolve(entry, UnavailableError("the deadline expired in the queue", code="deadline-exceeded"))

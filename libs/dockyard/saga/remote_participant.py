@@ -15,6 +15,7 @@ from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
+    PayloadTooLargeError,
     RejectedError,
     UnavailableError,
 )
@@ -22,6 +23,7 @@ from dockyard.execution.barrier import Operation
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
 from dockyard.participant.grpc_commands import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
+from dockyard.payloads import check_size
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
@@ -160,7 +162,7 @@ class RemoteParticipant:
             step=command.key,
             operation=OPERATIONS_TO_PROTO[command.operation],
             mode=MODES_TO_PROTO[command.mode],
-            request=context.request,
+            request=_check_request(action, context.request),
             coordinator=self._coordinator,
             needs_compensation=command.needs_compensation,
             attempt=context.attempt,
@@ -233,6 +235,14 @@ class RemoteParticipant:
             _to_pending_result(result) if isinstance(result, asyncio.Future) else _parse_result(result)
             for result in results
         ]
+
+
+def _check_request(action: Action[Any, Any], request: bytes) -> bytes:
+    """Return an encoded request, or reject one that is too large as its participant would."""
+    try:
+        return check_size(request, f"the request of {action.name}")
+    except PayloadTooLargeError as error:
+        raise RejectedError(error.message, code=error.code) from error
 
 
 def _batch_key(command: _PendingCommand) -> Hashable:

@@ -469,7 +469,7 @@ def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
     return Parked(f"step {step.name} {failure}: {_describe_cause(step_state)}")
 
 
-def _describe_cause(step_state: StepState) -> str:
+def _describe_cause(step_state: SagaStepState) -> str:
     if step_state.code == REQUEST_FAILED:
         return f"{REQUEST_FAILED}: {step_state.message}"
     return step_state.message or step_state.code

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 from opentelemetry import trace
 
-from dockyard.errors import DockyardError, InDoubtError, PayloadTooLargeError, RejectedError
+from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
@@ -194,12 +194,9 @@ def _with_request(call: SagaCall, state: SagaState, context: CommandContext) -> 
         return context
     assert context.run is not None
     try:
-        request = call.action.request_codec.encode(call.build_request(context.run))
-        return replace(context, request=check_size(request, f"the request of {call.action.name}"))
+        return replace(context, request=call.action.request_codec.encode(call.build_request(context.run)))
     except RejectedError:
         raise
-    except PayloadTooLargeError as error:
-        raise RejectedError(error.message, code=error.code) from error
     except (Exception, asyncio.CancelledError) as error:  # Nothing is awaited here, so this task was not cancelled.
         is_repeated = context.attempt > 1 and state.step_state(context.step).code == REQUEST_FAILED
         if not is_repeated:

@@ -33,7 +33,7 @@ PROBE_TIMEOUT_SECONDS = 2.0
 HTTP_OK = b"HTTP/1.1 200 "
 # A service process has up to 14 pooled database connections (8 main, 4 short-lock, 2 cluster), and opens occasional
 # ones for rebuilds and admin actions.
-CONNECTIONS_PER_PROCESS = 16
+CONNECTIONS_PER_PROCESS = 18
 # The WAL can reach about twice max_wal_size, or 4 GB, and a slow machine replays 10 MB per second.
 RECOVERY_TIMEOUT_SECONDS = 400.0
 # PostgreSQL responds to an SSLRequest before authentication, so it works as a liveness probe.

@@ -15,6 +15,7 @@ from dockyard.choreography.runner import CompensationRejectedError
 from dockyard.db import migrate
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
 from dockyard.execution.barrier import BarrierKey, Operation
+from dockyard.execution.executor import HandlerOptions
 from dockyard.participant.pending_outcomes import OutcomeListeners, Pending
 from dockyard.participant.registered_action import RegisteredAction
 from dockyard.telemetry.tracing import parse_trace_id
@@ -220,16 +221,16 @@ def test_rules_must_be_the_services_own_and_unambiguous() -> None:
 class AlwaysPending(RegisteredAction[RoomRequest, Reservation]):
     """An action whose outcomes the test supplies later, as an outside system would."""
 
-    async def execute(self, runtime: object, command: object, options: object) -> None:
+    async def execute(self, context: object, command: object, deadline_at: float) -> None:
         raise NotImplementedError
 
-    async def execute_in_unit(self, runtime: object, unit: object, commands: Sequence[object]) -> list[Pending]:
+    async def execute_in_unit(self, unit: object, commands: Sequence[object]) -> list[Pending]:
         return [Pending() for _ in commands]
 
 
 async def test_a_pending_outcome_is_published_once_after_a_restart(settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("hotels")
-    service.add_action(AlwaysPending(lambda: service.context, RESERVE_ROOM))
+    service.add_action(AlwaysPending(lambda: service.context, RESERVE_ROOM, None, HandlerOptions()))
     service.choreography(RULES)
     async with service.running(settings, background_tasks=False):
         await deliver(service, TRIPS, ("a", TripRequested()), ("a", TripRequested()), ("b", TripRequested()))

@@ -3,15 +3,18 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import asyncpg
 import pytest
 
-from dockyard import ConflictError, NotFoundError, Transaction, UnavailableError, event
+from dockyard import ConflictError, NotFoundError, RejectedError, UnavailableError, event
 from dockyard.core import watcher
 from dockyard.db.pg_notify import PgNotifyChannel
 from dockyard.eventsourcing import repository
+from dockyard.execution.calls import call_handlers
+from dockyard.execution.watchdog import HandlerCall
 from tests.integration.eventsourcing.trips import Invoice, InvoiceSent, Trip, TripService, run_trips
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -125,18 +128,20 @@ async def test_a_refused_event_does_not_change_what_other_requests_read(trips: T
     assert (await trips.trips.wait_for("t1", is_confirmed, 0)).status == "requested"
 
 
-async def test_a_failed_handler_in_a_batch_stores_and_announces_nothing(trips: TripService) -> None:
+async def test_a_refused_call_stores_and_announces_nothing(trips: TripService) -> None:
     await trips.request("t1")
     announced: list[Any] = []
     trips.trips.on_event(lambda tx, _trip, new: tx.after_commit(lambda: announced.append(new.price)))
 
     async def confirm(price: int) -> None:
-        (await Transaction(tx.unit).load(Trip, "t1")).confirm(price)
-        assert price != 1
+        (await tx.load(Trip, "t1")).confirm(price)
+        if price == 1:
+            raise RejectedError("the price is too low")
 
     async with trips.service.transaction() as tx:
-        outcomes = await tx.unit.run_each([1, 2, 3], confirm, lambda _: trips.trips.prefetch(tx, ["t1", "unknown"]))
-    assert [type(outcome) for outcome in outcomes] == [AssertionError, type(None), ConflictError]
+        calls = [HandlerCall("confirm", partial(confirm, price)) for price in (1, 2, 3)]
+        outcomes = [(await call_handlers(tx.unit, [call]))[0] for call in calls]
+    assert [type(outcome) for outcome in outcomes] == [RejectedError, type(None), ConflictError]
     assert (announced, (await trips.trips.get("t1")).price) == ([2], 2)
 
 

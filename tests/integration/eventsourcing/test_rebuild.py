@@ -12,6 +12,7 @@ from sqlalchemy import MetaData, func, insert, select
 from dockyard import ConflictError, RecordedEvent
 from dockyard.db import Connection
 from dockyard.eventsourcing import Projection, RebuildProgress, projection_updater
+from dockyard.eventsourcing.projection import for_each_batch
 from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP
 from dockyard.runtime import failpoints
 from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
@@ -186,7 +187,9 @@ async def test_rebuild_refuses_a_table_with_an_explicit_schema(url: str) -> None
 
     async with run_trips(url, background_tasks=False) as trips:
         await trips.request("t1")
-        projection = Projection("qualified", Trip, [table], apply, lambda: trips.service.context)
+        projection = Projection(
+            "qualified", Trip, [table], apply, for_each_batch(apply, None), lambda: trips.service.context
+        )
         with pytest.raises(ConflictError, match=r"public\.event_counts"):
             await rebuild(projection)
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from dockyard.execution.executor import Executor
 from dockyard.participant.retention import start_key_purge
 from order import handlers, naive
-from order.admission import cohorts
 from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
 from order.saga import sagas
 from tests.conftest import DatabaseFactory
@@ -43,17 +43,17 @@ async def test_a_request_that_is_cancelled_while_queued_frees_its_slot(
 ) -> None:
     queued = asyncio.Event()
 
-    def linger_seconds(_queued: int, _waited_seconds: float) -> float:
+    async def wait_in_queue(*_arguments: Any, **_options: Any) -> None:
         queued.set()
-        return WAIT_TIMEOUT_SECONDS
+        await asyncio.Event().wait()
 
-    with monkeypatch.context() as patch:
-        patch.setattr(cohorts(), "linger_seconds", linger_seconds)
-        async with asyncio.TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
+        with monkeypatch.context() as patch:
+            patch.setattr(Executor, "submit", wait_in_queue)
             request = group.create_task(place("cancelled"))
             await queued.wait()
-            assert len(orders.service.admission.in_flight) == 1
-            request.cancel()
+        assert len(orders.service.admission.in_flight) == 1
+        request.cancel()
 
     placed = await place("next")
     assert list(orders.service.admission.in_flight) == [placed.id]

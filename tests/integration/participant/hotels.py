@@ -112,10 +112,10 @@ async def find(tx: Transaction) -> Reservation | None:
     return Reservation(entries[0].hotel, count) if count else None
 
 
-@service.action(BLOCK)
+@service.action(BLOCK, group_commit=True)
 async def block(tx: Transaction, request: Rooms) -> None:
-    """An action with a prefetch hook, and with no result, compensation or TCC handlers."""
-    hotel = locked_hotels(tx)[request.hotel]
+    """An action with group commit, and with no result, compensation or TCC handlers."""
+    hotel = await tx.session.get_one(Hotel, request.hotel)
     hotel.free -= request.count
     tx.session.add(Entry(transaction_id=tx.id, phase="block", hotel=hotel.name, rooms=request.count))
     if hotel.free < 0:
@@ -123,9 +123,9 @@ async def block(tx: Transaction, request: Rooms) -> None:
 
 
 @block.prefetch
-async def locked_hotels(tx: Transaction, requests: Sequence[Rooms]) -> dict[str, Hotel]:
+async def lock_hotels(tx: Transaction, requests: Sequence[Rooms]) -> Sequence[Hotel]:
     query = select(Hotel).where(Hotel.name.in_({request.hotel for request in requests})).order_by(Hotel.name)
-    return {hotel.name: hotel for hotel in await tx.session.scalars(query.with_for_update())}
+    return (await tx.session.scalars(query.with_for_update())).all()
 
 
 @service.command()
@@ -133,9 +133,6 @@ async def walk_in(tx: Transaction, request: Rooms) -> Reservation:
     return await _reserve(tx, "walk-in", request)
 
 
-dropped: list[Rooms] = []
-
-
-@service.command(reject_concurrent=True, ordering_key=lambda request: request.hotel, on_dropped=dropped.append)
+@service.command(reject_concurrent=True, ordering_key=lambda request: request.hotel)
 async def phone_in(tx: Transaction, request: Rooms) -> Reservation:
     return await _reserve(tx, "phone-in", request)

@@ -6,7 +6,7 @@ import pytest
 
 from dockyard import Service, Transaction
 from dockyard.participant import CallResult
-from tests.integration.participant.hotels import Reservation, Rooms, dropped, phone_in, walk_in
+from tests.integration.participant.hotels import Reservation, Rooms, phone_in, walk_in
 from tests.running_service import RunningService, describe, together
 
 COUNT_CALLS = "SELECT count(*) FROM journal"
@@ -53,14 +53,12 @@ async def test_concurrent_retry_can_be_rejected(hotels: RunningService) -> None:
 async def test_locked_row_delays_only_its_ordering_key_and_a_cancelled_request_is_dropped(
     hotels: RunningService,
 ) -> None:
-    dropped.clear()
     async with asyncio.TaskGroup() as group, hotels.locking("SELECT FROM hotels WHERE name = 'alpha' FOR UPDATE"):
         tasks = [group.create_task(phone_in(Rooms(count=count))) for count in (1, 2, 3)]
         await phone_in(Rooms("beta"))
         tasks[1].cancel()
 
     assert [tasks[0].result().free_after, tasks[2].result().free_after] == [9, 6]
-    assert dropped == [Rooms(count=2)]
 
 
 def test_result_that_cannot_be_stored_is_refused_at_declaration() -> None:

@@ -28,7 +28,6 @@ from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAG
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome
-from dockyard.participant.two_phase import TwoPhaseResource
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
 from tests.fakes.manual_clock import ManualClock
@@ -107,7 +106,8 @@ async def open_replica(
             yield Replica(running, apply, consulate)
         finally:
             consulate.gate.set()
-            await running.context.get(TwoPhaseResource).store.roll_back("t1 apply")
+            for (gid,) in await running.rows("SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"):
+                await running.rows(f"ROLLBACK PREPARED '{gid}'")
 
 
 @pytest.fixture
@@ -397,7 +397,7 @@ async def test_recovery_skips_recent_calls_and_continues_after_a_failing_one(url
 async def test_a_committed_prepare_is_confirmed_without_the_coordinator(visas: Replica) -> None:
     assert [await visas.send(DO, PREPARE) for _ in range(2)] == ["done"] * 2
     assert (await visas.leftovers(), visas.consulate.statuses) == (["hold", "prepared"], {"reserved": 1})
-    await visas.running.context.get(TwoPhaseResource).store.commit("t1 apply")
+    await visas.running.rows("COMMIT PREPARED 'dockyard/visas/t1 apply'")
     await visas.apply.recover()
     assert [await visas.send(DO, PREPARE), await visas.send(CONFIRM, PREPARE)] == ["done"] * 2
     assert (visas.consulate.call_names, await visas.leftovers()) == (["reserve", "issue"], [])

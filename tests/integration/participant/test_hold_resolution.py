@@ -13,7 +13,6 @@ from dockyard.execution.barrier import Operation
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, HoldResolver, TransactionOutcome
-from dockyard.participant.two_phase import TwoPhaseResource
 from tests.integration.edge.servers import closed_port
 from tests.integration.participant.hotels import RESERVE, Rooms, service
 from tests.integration.participant.stub_coordinator import serve_coordinator
@@ -98,8 +97,8 @@ async def test_hold_of_a_prepared_transaction_that_ended_before_a_crash_is_remov
     hotels: RunningService, outcome: TransactionOutcome
 ) -> None:
     await hotels.execute(RESERVE, "t1", Rooms(), mode=PREPARE, coordinator="trips")
-    store = hotels.context.get(TwoPhaseResource).store
-    assert await (store.commit if outcome is TransactionOutcome.CONFIRM else store.roll_back)("t1 reserve")
+    ending = "COMMIT" if outcome is TransactionOutcome.CONFIRM else "ROLLBACK"
+    await hotels.rows(f"{ending} PREPARED 'dockyard/hotels/t1 reserve'")
     await hotels.rows(EXPIRE_HOLDS)
 
     assert await poll(hotels, PREPARE, outcome) == ["t1"]

@@ -104,7 +104,7 @@ async def test_a_long_idle_connection_is_replaced(
 async def test_one_timeout_replaces_every_pooled_connection(
     make_database: DatabaseFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
+    monkeypatch.setattr(databases.DatabaseTimeouts, "response_seconds", 2.0)
     url = await make_database("dropped")
     server = urlsplit(url)
     assert server.hostname and server.port

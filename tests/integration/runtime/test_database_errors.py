@@ -258,7 +258,7 @@ async def test_listener_detects_an_unresponsive_server(
     A crashed host, or a gateway that drops the connection, sends no error.
     """
     monkeypatch.setattr(connections, "LISTEN_PING_INTERVAL_SECONDS", 0.05)
-    monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
+    monkeypatch.setattr(databases.DatabaseTimeouts, "response_seconds", 2.0)
     url = urlsplit(await make_database("lamps"))
     assert url.hostname and url.port
     network = FaultProxyNetwork({("lamp", "database"): (url.hostname, url.port)})

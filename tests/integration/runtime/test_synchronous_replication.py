@@ -19,7 +19,6 @@ from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.messaging.outbox import Outbox
 from dockyard.messaging.relay import OutboxRelay
-from dockyard.participant.prepared_transactions import PreparedTransactionStore
 from dockyard.runtime.clock import SystemClock
 from tests.fakes.broker import MemoryBroker
 from tests.integration.messaging.harness import TOPIC, make_event
@@ -153,7 +152,7 @@ async def test_an_abandoned_commit_stays_invisible_to_other_replicas(
 ) -> None:
     async with open_database(server.url) as other_replica:
         await other_replica.ping()
-        monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
+        monkeypatch.setattr(databases.DatabaseTimeouts, "response_seconds", 2.0)
         async with open_database(server.url) as database, unconfirmed(server, database, write) as task:
             if ending == "cancellation":
                 task.cancel()
@@ -166,16 +165,21 @@ async def test_an_abandoned_commit_stays_invisible_to_other_replicas(
 async def test_the_statement_timeout_does_not_end_the_wait_of_a_two_phase_commit(
     server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(databases.SESSION_SETTINGS, "statement_timeout", "1000")
-    monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
+    monkeypatch.setattr(databases.DatabaseTimeouts, "response_seconds", 2.0)
+    monkeypatch.setattr(databases.DatabaseTimeouts, "to_settings", lambda _: {"statement_timeout": "1000"})
+
+    async def commit_prepared(database: Database) -> None:
+        async with database.read() as connection:
+            await connection.finish_prepared("COMMIT PREPARED", "trip_1")
+
     async with open_database(server.url) as database:
-        prepared = PreparedTransactionStore(database, "hotels")
-        assert not await prepared.commit("unknown")
+        with pytest.raises(asyncpg.UndefinedObjectError):
+            await commit_prepared(database)
         async with database.transaction() as connection:
             assert await connection.scalar(text("SHOW statement_timeout")) == "1s"
             await connection.execute(INSERT)
-            connection.prepare_as(prepared.gid("trip_1"))
-        async with unconfirmed(server, database, lambda _: prepared.commit("trip_1")) as task:
+            connection.prepare_as("trip_1")
+        async with unconfirmed(server, database, commit_prepared) as task:
             with pytest.raises(UnavailableError):
                 await task
         assert await query(server, str(COUNT)) == 0

@@ -20,7 +20,7 @@ from dockyard.resilience.deadline import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.clock import SystemClock
 from dockyard.saga import remote_participant
-from dockyard.saga.definition import SagaCommand
+from dockyard.saga.definition import RemoteCall
 from dockyard.saga.remote_participant import create_remote_participant
 from dockyard.saga.step_invoker import CommandContext
 from dockyard.v1 import participant_pb2
@@ -81,12 +81,13 @@ class Hotels:
         return ECHO.result_codec.encode(Text(HUGE)) if name == "huge-result" else command.request
 
     async def read_trail(self, transaction_id: str) -> AuditTrail:
-        return AuditTrail([], [])
+        return AuditTrail(transaction_id, [], [])
 
     async def send(self, name: str, text: str = "ok") -> Any:
-        context = CommandContext(name, ECHO.name, "do", 1, Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic()))
+        deadline = Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic())
+        context = CommandContext(name, ECHO.name, "do", 1, deadline, name, ECHO.request_codec.encode(Text(text)))
         try:
-            result = await self.client.execute(SagaCommand("hotels", ECHO.name, name, Text(text), action=ECHO), context)
+            result = await self.client.execute(RemoteCall(ECHO, ECHO.name), context)
         except DockyardError as error:
             return error
         return result["text"]

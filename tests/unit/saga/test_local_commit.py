@@ -5,11 +5,10 @@ write run separately.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 import pytest
-from dockyard.saga.local_step_commit import LocalStepCommit
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.saga.definition import SagaCall, SagaPlan
@@ -80,24 +79,23 @@ async def test_earlier_compensation_does_not_end_the_saga() -> None:
         assert harness.shop.active_effects("o1", "deduct") == harness.shop.active_effects("o1", "charge") == 0
 
 
-async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
-    def inject_failure(harness: ExecutorHarness) -> None:
-        harness.committer._before = fail_once(UnavailableError("database unavailable"))
+async def test_slow_local_commit_does_not_delay_other_sagas() -> None:
+    gate = asyncio.Event()
 
-    sold_out = [("o1", "deduct"), ("o3", "deduct")]
+    def block_commits(harness: ExecutorHarness) -> None:
+        async def commit(*_: object) -> None:
+            await gate.wait()
+
+        harness.committer.commit = commit  # type: ignore[method-assign, assignment]
+
     async with running_executor(
-        sagas={"checkout": LONG}, local_commit=True, rejected_steps=sold_out, setup=inject_failure
+        sagas={"checkout": LONG}, local_commit=True, rejected_steps=[("o2", "deduct")], setup=block_commits
     ) as harness:
-        harness.log.gate.clear()
         harness.start("o1", saga=LONG)
         await run_until_idle()
-        # While the write for o1 is blocked, the writes for the next two sagas join one batch.
-        harness.start("o2", "o3", saga=LONG)
+        harness.start("o2", saga=LONG)
         await run_until_idle()
-        harness.log.gate.set()
-        await run_until_idle()
-        assert await harness.entry_types("o2") == []
-        assert await harness.entry_types("o3") == ["Started", "StepRejected", "UndoDecided", "Ended"]
+        assert await harness.entry_types("o2") == ["Started", "StepRejected", "UndoDecided", "Ended"]
 
 
 async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> None:
@@ -109,9 +107,10 @@ async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> 
     attempted: list[str] = []
 
     def block_commits(harness: ExecutorHarness) -> None:
-        async def commit(commits: Sequence[LocalStepCommit], _: Sequence[LogAppendRequest]) -> None:
-            attempted.extend(local_commit.log_append.saga_id for local_commit in commits)
+        async def commit(_call: SagaCall, _context: CommandContext, log_append: LogAppendRequest) -> None:
+            attempted.append(log_append.saga_id)
             await gate.wait()
+            raise UnavailableError("database unavailable")
 
         harness.committer.commit = commit  # type: ignore[method-assign, assignment]
 
@@ -169,7 +168,6 @@ async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
     async with running_executor(sagas={"checkout": LONG}, local_commit=True, setup=inject_failure) as harness:
         harness.start("o1", saga=LONG)
         await run_until_idle()
-        assert harness.stopped == []
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
         assert set(harness.shop.action_counts.values()) == {1}

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from dockyard.errors import RejectedError, UnavailableError
-from dockyard.saga.definition import SagaCommand, SagaPlan
+from dockyard.saga.definition import SagaCall, SagaPlan
 from dockyard.saga.log import contains_nul
 from dockyard.saga.log_entries import StepFailed, StepRejected
 from dockyard.saga.state_machine import RunStepInstruction
@@ -31,14 +31,14 @@ HUGE = "x" * 5_000_000
 )
 async def test_log_entry_is_small_and_storable(outcome: Any, entry_type: type) -> None:
     class Participant:
-        async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+        async def execute(self, command: SagaCall, context: CommandContext) -> Any:
             if isinstance(outcome, Exception):
                 raise outcome
             return outcome
 
     saga = SagaPlan("trip", (step("book"),))
     instance, state = SimpleNamespace(saga_id="t1", input={}), SimpleNamespace(results={}, undo=None)
-    invoker = StepInvoker({saga.step("book").do("t1", {}, {}).participant: Participant()}, ManualClock(), 0.0)
+    invoker = StepInvoker({saga.step("book").do.participant: Participant()}, ManualClock(), 0.0)
     entry = await invoker.attempt(cast(Any, instance), saga, cast(Any, state), RunStepInstruction("book", 1, 0.0))
     assert type(entry) is entry_type
     assert len(msgspec.json.encode(entry)) < 10_000

@@ -1,15 +1,18 @@
-"""Tests of group commit against PostgreSQL: `UnitOfWork.run_each` isolates the items that share a transaction."""
+"""Tests of buffered writes and callbacks: a call leaves none if it fails, or if writing them does."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
 import pytest
 from sqlalchemy import text
 
-from dockyard import RejectedError, Service, UnavailableError
+from dockyard import RejectedError, Service
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.execution.calls import call_handlers
+from dockyard.execution.executor import Executor
+from dockyard.execution.watchdog import HandlerCall
 from tests.conftest import DatabaseFactory
-from tests.running_service import RunningService, describe, run_service
+from tests.running_service import RunningService, describe, run_service, together
 
 SEED_SQL = ("CREATE TABLE notes (name text, source text CHECK (name || source <> 'unwritabledeferred'))",)
 INSERT_NOTE = text("INSERT INTO notes VALUES (:name, :source)")
@@ -43,7 +46,11 @@ async def handle(unit: UnitOfWork, notified: list[str], name: str) -> str:
     return name
 
 
-@pytest.mark.parametrize("position", [0, 2, 4])
+async def call(notified: list[str], unit: UnitOfWork, names: Sequence[str]) -> Sequence[object]:
+    return await call_handlers(unit, [HandlerCall("handle", partial(handle, unit, notified, name)) for name in names])
+
+
+@pytest.mark.parametrize(("group_commit", "position"), [(False, 2), (True, 0), (True, 4)])
 @pytest.mark.parametrize(
     ("name", "error"),
     [
@@ -51,49 +58,39 @@ async def handle(unit: UnitOfWork, notified: list[str], name: str) -> str:
         pytest.param("invalid", "DivisionByZeroError", id="statement fails"),
         pytest.param("conflicting", "conflicting", id="writer raises at flush"),
         pytest.param("unwritable", "CheckViolationError", id="statement fails at flush"),
+        pytest.param("disconnected", "unavailable", id="connection is lost"),
     ],
 )
 async def test_failing_item_leaves_nothing_and_the_others_take_effect_once(
-    running: RunningService, name: str, error: str, position: int
+    running: RunningService, name: str, error: str, group_commit: bool, position: int
 ) -> None:
     others = ["a", "b", "c", "d"]
     notified: list[str] = []
-    async with running.context.unit() as unit:
-        outcomes = await unit.run_each([*others[:position], name, *others[position:]], partial(handle, unit, notified))
-        assert notified == []
+    executor = Executor(running.context, "notes", partial(call, notified), group_commit=group_commit)
+    outcomes = await together(*map(executor.submit, [*others[:position], name, *others[position:]]))
     assert describe(outcomes.pop(position)) == error
-    assert outcomes == notified == others
+    assert outcomes == sorted(notified) == others
     assert await running.rows("SELECT * FROM notes ORDER BY name, source") == [
         (other, source) for other in others for source in ("deferred", "direct")
     ]
 
 
-async def test_failing_item_keeps_what_was_deferred_before_the_batch(running: RunningService) -> None:
+async def test_failing_item_keeps_what_was_deferred_before_the_call(running: RunningService) -> None:
     notified: list[str] = []
     async with running.context.unit() as unit:
         await handle(unit, notified, "earlier")
-        await unit.run_each(["rejected"], partial(handle, unit, notified))
+        await call(notified, unit, ["rejected"])
     assert notified == ["earlier"]
     assert await running.rows("SELECT name FROM notes") == [("earlier",), ("earlier",)]
 
 
-async def test_failure_of_a_write_deferred_before_the_batch_fails_the_transaction(running: RunningService) -> None:
+async def test_failure_of_a_write_deferred_before_the_call_fails_the_transaction(running: RunningService) -> None:
 
-    async def defer_then_run_batch() -> None:
+    async def defer_then_call() -> None:
         async with running.context.unit() as unit:
             await handle(unit, [], "conflicting")
-            await unit.run_each(["a", "b"], partial(handle, unit, []))
+            await call([], unit, ["a"])
 
     with pytest.raises(RejectedError):
-        await defer_then_run_batch()
-    assert await running.rows("SELECT * FROM notes") == []
-
-
-async def test_lost_connection_fails_the_whole_batch(running: RunningService) -> None:
-    notified: list[str] = []
-    outcomes = None
-    with pytest.raises(UnavailableError, match="was lost"):
-        async with running.context.unit() as unit:
-            outcomes = await unit.run_each(["a", "disconnected", "b"], partial(handle, unit, notified))
-    assert (outcomes, notified) == (None, [])
+        await defer_then_call()
     assert await running.rows("SELECT * FROM notes") == []

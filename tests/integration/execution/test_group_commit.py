@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 import pytest
-from sqlalchemy import select, text
+from sqlalchemy import select
 from sqlalchemy.exc import IntegrityError
 
-from dockyard import Service, Transaction, UnavailableError
+from dockyard import RejectedError, Service, Transaction, UnavailableError
 from dockyard.db import Connection
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
@@ -24,6 +24,10 @@ async def close(tx: Transaction) -> None:
     await tx.session.close()
 
 
+async def roll_back(tx: Transaction) -> None:
+    await tx.session.rollback()
+
+
 async def ignore_failed_flush(tx: Transaction) -> None:
     tx.session.add(Hotel(name="gamma", free=-1))
     with suppress(IntegrityError):
@@ -31,13 +35,13 @@ async def ignore_failed_flush(tx: Transaction) -> None:
 
 
 @pytest.mark.parametrize("position", [1, 2], ids=["middle", "last"])
-@pytest.mark.parametrize("misuse", [commit, close, ignore_failed_flush])
-async def test_handler_that_ends_the_shared_savepoint_neither_loses_nor_repeats_writes(
+@pytest.mark.parametrize("misuse", [commit, close, roll_back, ignore_failed_flush])
+async def test_handler_that_ends_the_shared_session_neither_loses_nor_repeats_writes(
     hotels_url: str, misuse: Callable[[Transaction], Awaitable[None]], position: int
 ) -> None:
     service = Service("hotels")
 
-    @service.action(BLOCK)
+    @service.action(BLOCK, group_commit=True)
     async def block(tx: Transaction, request: Rooms) -> None:
         tx.session.add(Entry(transaction_id=tx.id, phase="block", hotel=request.hotel, rooms=1))
         if tx.id == f"t{position}":
@@ -52,12 +56,12 @@ async def test_handler_that_ends_the_shared_savepoint_neither_loses_nor_repeats_
 
 
 @pytest.mark.parametrize("uses_get", [True, False], ids=["get", "select"])
-async def test_locking_a_row_refreshes_the_copy_that_the_batch_has_already_loaded(
+async def test_locking_a_row_refreshes_the_copy_that_the_group_has_already_loaded(
     hotels_url: str, uses_get: bool
 ) -> None:
     service = Service("hotels")
 
-    @service.action(BLOCK)
+    @service.action(BLOCK, group_commit=True)
     async def block(tx: Transaction, request: Rooms) -> None:
         if uses_get:
             hotel = await tx.session.get_one(Hotel, request.hotel, with_for_update=True)
@@ -77,26 +81,29 @@ async def test_locking_a_row_refreshes_the_copy_that_the_batch_has_already_loade
     assert await rows(hotels_url, "SELECT free FROM hotels WHERE name = 'alpha'") == [(3,)]
 
 
-async def test_batch_waits_for_a_lock_once_and_not_once_per_command(hotels_url: str) -> None:
+async def test_a_group_is_one_transaction_even_if_calls_reject_before_they_write(hotels_url: str) -> None:
     service = Service("hotels")
-    lock_timeouts: list[str] = []
 
-    @service.action(BLOCK)
+    @service.action(BLOCK, group_commit=True)
     async def block(tx: Transaction, request: Rooms) -> None:
-        lock_timeouts.append(await tx.session.scalar(text("SHOW lock_timeout")))
-        await tx.session.get_one(Hotel, request.hotel, with_for_update={"nowait": True})  # Fails as a timeout does.
+        hotel = await tx.session.get_one(Hotel, request.hotel, with_for_update=True)
+        if hotel.free < request.count:
+            raise RejectedError("the hotel is full", code="full")
+        hotel.free -= request.count
 
-    commands = [ActionCommand(BLOCK, f"t{i}", request=Rooms(name)) for i, name in enumerate(["alpha", "alpha", "beta"])]
-    async with (
-        run_service(service, hotels_url) as hotels,
-        hotels.locking("SELECT FROM hotels WHERE name = 'alpha' FOR UPDATE"),
-        hotels.context.unit() as unit,
-    ):
-        outcomes = await hotels.context.get(ParticipantRuntime).execute_in_unit(unit, commands)
-        assert await unit.connection.session.scalar(text("SHOW lock_timeout")) == "5s"
+    async with run_service(service, hotels_url) as hotels:
+        outcomes = await together(*(hotels.execute(BLOCK, f"t{n}", Rooms(count=n)) for n in (4, 7, 5, 2, 1)))
 
-    assert [describe(outcome) for outcome in outcomes] == ["database-busy", "database-busy", "done"]
-    assert lock_timeouts.count("5s") == 1
+    assert [describe(outcome) for outcome in outcomes] == ["done", "full", "done", "full", "done"]
+    assert await rows(hotels_url, "SELECT count(DISTINCT xmin::text) FROM barrier") == [(1,)]
+
+
+async def test_a_locked_row_delays_only_the_calls_of_a_group_that_need_it(hotels: RunningService) -> None:
+    async with asyncio.TaskGroup() as group, hotels.locking("SELECT FROM hotels WHERE name = 'alpha' FOR UPDATE"):
+        waiters = [group.create_task(hotels.execute(BLOCK, f"t{number}", Rooms(count=0))) for number in range(20)]
+        await hotels.execute(BLOCK, "other", Rooms("beta"))
+        await hotels.execute(RESERVE, "other", Rooms("beta"))
+        assert not any(waiter.done() for waiter in waiters)
 
 
 async def test_failed_write_of_an_earlier_handler_is_raised_to_the_caller(hotels: RunningService) -> None:

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.runtime.cohort_scheduler import (
+from dockyard.execution.cohorts import (
     COHORT_SIZE_TARGET,
     LINGER_BATCH_DURATIONS,
     LINGER_SECONDS_MAX,

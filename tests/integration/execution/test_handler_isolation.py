@@ -1,0 +1,292 @@
+"""G13: each bad handler runs as every kind of handler, beside healthy calls and at the default timeouts."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+from sqlalchemy import Column, MetaData, Table, Text
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from dockyard import Action, Aggregate, RejectedError, RetryPolicy, Saga, SagaRun, Service, Topic, Transaction
+from dockyard.db import Connection
+from dockyard.eventsourcing import RecordedEvent
+from dockyard.execution.barrier import Operation
+from dockyard.participant import ExternalCall
+from tests.conftest import DatabaseFactory
+from tests.integration.execution.bad_handlers import CATALOGUE, QUICK, SEED_SQL, handle, tenant
+from tests.running_service import RunningService, describe, run_service, together
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+
+@dataclass(frozen=True)
+class Note:
+    name: str
+
+
+class Notebook(Aggregate, events=[Note]):
+    def apply(self, event: object) -> None: ...
+
+
+WRITE = Action("notes", "write", request=Note, result=Note)
+NOTES = Topic("notes", events=[Note], publishers=["notes"], subscribers=["notes"])
+NOTES_TABLE = Table("notes", MetaData(), Column("name", Text))
+ONE_ATTEMPT = RetryPolicy(attempts_max=1)
+
+# Makes the call with a name, and returns when it has ended.
+Caller = Callable[[RunningService, str], Awaitable[object]]
+
+
+def command(service: Service[Any], *, group_commit: bool) -> Caller:
+    @service.command(group_commit=group_commit)
+    async def write(tx: Transaction, note: Note) -> None:
+        await handle(tx.session, note.name)
+
+    return lambda _, name: write(Note(name), key=name)
+
+
+def action(service: Service[Any], *, group_commit: bool) -> Caller:
+    @service.action(WRITE, group_commit=group_commit)
+    async def write(tx: Transaction, note: Note) -> Note:
+        await handle(tx.session, note.name)
+        return note
+
+    return lambda running, name: running.execute(WRITE, name, Note(name))
+
+
+def compensation(service: Service[Any], *, group_commit: bool) -> Caller:
+    @service.action(WRITE, group_commit=group_commit)
+    async def write(tx: Transaction, note: Note) -> Note:
+        return note
+
+    @write.compensate
+    async def erase(tx: Transaction, note: Note) -> None:
+        await handle(tx.session, note.name)
+
+    async def call(running: RunningService, name: str) -> None:
+        await running.execute(WRITE, name, Note(name))
+        await running.execute(WRITE, name, operation=Operation.UNDO)
+
+    return call
+
+
+def declare_external_action(service: Service[Any], *, group_commit: bool) -> Any:
+    @service.external_action(WRITE, group_commit=group_commit)
+    async def write(call: ExternalCall, note: Note) -> Note:
+        return note
+
+    return write
+
+
+async def write_note(tx: Transaction, note: Note) -> None:
+    await handle(tx.session, note.name)
+
+
+def before_hook(service: Service[Any], *, group_commit: bool) -> Caller:
+    declare_external_action(service, group_commit=group_commit).before(write_note)
+    return lambda running, name: running.execute(WRITE, name, Note(name))
+
+
+def after_hook(service: Service[Any], *, group_commit: bool) -> Caller:
+    declare_external_action(service, group_commit=group_commit).after(write_note)
+    return lambda running, name: running.execute(WRITE, name, Note(name))
+
+
+def declare_saga(service: Service[Any], add_steps: Callable[[Saga[Note]], object], *, group_commit: bool) -> Caller:
+    saga = Saga("write", input=Note, retry=ONE_ATTEMPT, completion_retry=ONE_ATTEMPT, group_commit=group_commit)
+    add_steps(saga)
+    sagas = service.coordinator(saga)
+
+    async def call(running: RunningService, name: str) -> None:
+        async with service.transaction() as tx:
+            sagas.start(tx, saga, saga_id := tx.new_id("note"), Note(name))
+        assert (await sagas.wait(saga_id, WAIT_TIMEOUT_SECONDS)).state not in {"running", "compensating"}
+
+    return call
+
+
+async def write_input(tx: Transaction, run: SagaRun[Note]) -> None:
+    await handle(tx.session, run.input.name)
+
+
+async def reject(tx: Transaction, run: SagaRun[Note]) -> None:
+    raise RejectedError("no")
+
+
+def local_step(service: Service[Any], *, group_commit: bool) -> Caller:
+    return declare_saga(service, lambda saga: saga.local(compensate=False)(write_input), group_commit=group_commit)
+
+
+def pivot(service: Service[Any], *, group_commit: bool) -> Caller:
+    return declare_saga(service, lambda saga: saga.pivot(write_input), group_commit=group_commit)
+
+
+def on_failure(service: Service[Any], *, group_commit: bool) -> Caller:
+    return declare_saga(
+        service, lambda saga: (saga.pivot(reject), saga.on_failure(write_input)), group_commit=group_commit
+    )
+
+
+def subscriber(service: Service[Any], *, group_commit: bool) -> Caller:
+    async def write_notes(batch: Sequence[tuple[Transaction, Note]]) -> None:
+        for tx, note in batch:
+            tenant.set("")  # The events of a batch are one call.
+            await write_note(tx, note)
+
+    service.publishes(NOTES)
+    if group_commit:
+        service.subscribe_batch(NOTES, Note)(write_notes)
+    else:
+        service.subscribe(NOTES, Note)(write_note)
+
+    async def call(running: RunningService, name: str) -> None:
+        async with service.transaction() as tx:
+            tx.publish(NOTES, Note(name), key=name)
+        await until_handled(running, name, "SELECT subject FROM deferred_messages WHERE failures > 0")
+
+    return call
+
+
+def projection(service: Service[Any], *, group_commit: bool) -> Caller:
+    async def write(session: AsyncSession, event: RecordedEvent) -> None:
+        await handle(session, event.aggregate_id)
+
+    async def write_all(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+        for event in events:
+            tenant.set("")
+            await write(connection.session, event)
+
+    if group_commit:
+        service.batch_projection(of=Notebook, tables=[NOTES_TABLE])(write_all)
+    else:
+        service.projection(of=Notebook, tables=[NOTES_TABLE])(write)
+
+    async def call(running: RunningService, name: str) -> None:
+        notebook = Notebook(name)
+        notebook.record(Note(name))
+        async with service.transaction() as tx:
+            tx.add(notebook)
+        await until_handled(running, name, "SELECT stream_id FROM quarantined_streams")
+
+    return call
+
+
+async def until_handled(running: RunningService, name: str, select_failed: str) -> None:
+    async def is_handled() -> bool:
+        return (name,) in await running.rows(f"SELECT name FROM notes UNION {select_failed}")  # noqa: S608
+
+    await until(is_handled, 4 * WAIT_TIMEOUT_SECONDS, interval_seconds=1)
+
+
+# Their callers get the handler's own error.
+DIRECT_KINDS = (command, action, compensation, before_hook)
+KINDS = (*DIRECT_KINDS, after_hook, local_step, pivot, on_failure, subscriber, projection)
+
+
+@pytest.fixture
+def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
+    @asynccontextmanager
+    async def run(service: Service[Any]) -> AsyncIterator[RunningService]:
+        url = await make_database("notes", seed_sql=SEED_SQL)
+        async with run_service(service, url, background_tasks=True, redis_url=clean_redis) as running:
+            yield running
+
+    return run
+
+
+async def check_isolation(run_notes: Any, kind: Any, bad_names: Collection[str], *, group_commit: bool) -> None:
+    service = Service("notes")
+    call = kind(service, group_commit=group_commit)
+    names = [name for number, bad_name in enumerate(bad_names) for name in (bad_name, f"healthy-{number}")]
+
+    async with run_notes(service) as running:
+        outcomes = await together(*(call(running, name) for name in names))
+        await call(running, "healthy-last")
+        notes = await running.rows("SELECT * FROM notes")
+
+    expected = {name: CATALOGUE[name].outcome if name in CATALOGUE else "done" for name in names}
+    if kind in DIRECT_KINDS:
+        assert dict(zip(names, map(describe, outcomes), strict=True)) == expected
+    elif kind is not after_hook:
+        assert set(map(describe, outcomes)) == {"done"}, outcomes
+    assert {name for name, _, _ in notes} == {"healthy-last", *(name for name in names if expected[name] == "done")}
+    assert {variable for _, variable, _ in notes} == {""}
+    assert group_commit or {setting for _, _, setting in notes} == {""}
+
+
+@pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
+@pytest.mark.parametrize("kind", KINDS)
+async def test_handlers_that_fail_harm_no_other_call(run_notes: Any, kind: Any, group_commit: bool) -> None:
+    await check_isolation(run_notes, kind, QUICK, group_commit=group_commit)
+
+
+@pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
+@pytest.mark.parametrize(
+    "kind", [kind if kind in {action, pivot} else pytest.param(kind, marks=pytest.mark.sweep) for kind in KINDS]
+)
+async def test_handlers_that_hang_harm_no_other_call(run_notes: Any, kind: Any, group_commit: bool) -> None:
+    await check_isolation(run_notes, kind, CATALOGUE.keys() - QUICK, group_commit=group_commit)
+    await asyncio.sleep(0.5)  # The handler that ignores its cancellation ends.
+
+
+@pytest.mark.parametrize("kind", [command, action])
+async def test_a_group_gives_each_call_its_own_context_variables(run_notes: Any, kind: Any) -> None:
+    await check_isolation(run_notes, kind, ["sets_a_context_variable"], group_commit=True)
+
+
+async def test_a_timeout_is_logged_with_the_handler_and_where_it_waited(
+    run_notes: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    service = Service("notes")
+    write = service.command(timeout_seconds=0.5)(write_note)
+
+    async with run_notes(service):
+        (outcome,) = await together(write(Note("never_returns")))
+
+    assert str(outcome) == "write_note did not finish within 0.5 s"
+    (fields,) = (vars(record) for record in caplog.records if record.message == "handler timed out")
+    assert fields["handler"] == "write_note"
+    assert "in never_returns" in fields["waiting_at"]
+
+
+async def test_a_handler_that_hangs_in_every_call_leaves_connections_for_others(run_notes: Any) -> None:
+    service, release = Service("notes"), asyncio.Event()
+    write = service.command()(write_note)
+
+    @service.command(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    async def hang(tx: Transaction, note: Note) -> None:
+        await release.wait()
+
+    async with run_notes(service) as running, asyncio.TaskGroup() as group:
+        for _ in range(30):
+            group.create_task(hang(Note("")))
+        await asyncio.sleep(0)
+        await write(Note("healthy"))
+        await running.context.database.ping()
+        release.set()
+
+
+@pytest.mark.parametrize(
+    "declare",
+    [
+        lambda service: service.command(),
+        lambda service: service.action(WRITE),
+        lambda service: service.action(WRITE)(write_note).compensate,
+        lambda service: service.action(WRITE)(write_note).prefetch,
+        lambda service: service.external_action(WRITE),
+        lambda service: declare_external_action(service, group_commit=False).before,
+        lambda service: service.subscribe(NOTES, Note),
+        lambda service: service.subscribe_batch(NOTES, Note),
+        lambda service: service.projection(of=Notebook, tables=[NOTES_TABLE]),
+    ],
+)
+def test_a_handler_with_the_wrong_form_is_refused_where_it_is_declared(declare: Any) -> None:
+    def without_async(tx: Transaction, note: Note) -> None: ...
+
+    async def with_three_parameters(tx: Transaction, note: Note, extra: int) -> None: ...
+
+    for function in (without_async, with_three_parameters):
+        with pytest.raises(TypeError, match=f"declare it as `async def {function.__name__}"):
+            declare(Service("notes"))(function)
