@@ -120,7 +120,7 @@ async def raises_an_unprintable_error(session: AsyncSession) -> None:
     raise ValueError("\0" + "x" * 100_000)
 
 
-@ends_as("InternalError")
+@ends_as("DBAPIError")
 async def swallows_a_database_error(session: AsyncSession) -> None:
     with suppress(DBAPIError):
         await session.execute(text("SELECT 1 / 0"))

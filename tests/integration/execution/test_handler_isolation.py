@@ -190,7 +190,8 @@ def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
     @asynccontextmanager
     async def run(service: Service[Any]) -> AsyncIterator[RunningService]:
         url = await make_database("notes", seed_sql=SEED_SQL)
-        async with run_service(service, url, background_tasks=True, redis_url=clean_redis) as running:
+        redis = {"redis_url": clean_redis, "redis_namespace": "notes"}
+        async with run_service(service, url, background_tasks=True, **redis) as running:
             yield running
 
     return run
