@@ -11,7 +11,9 @@ from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec
 
 # The attributes of `Aggregate` itself, which are not part of a snapshot.
-BASE_ATTRIBUTES = frozenset({"id", "version", "position", "_recorded", "_pending", "_on_record", "_is_read_only"})
+BASE_ATTRIBUTES = frozenset(
+    {"id", "version", "position", "_recorded", "_pending", "_on_record", "_is_read_only", "_is_damaged"}
+)
 # What `encode` and `decode` raise for a state that does not fit the annotations.
 SNAPSHOT_ERRORS = (TypeError, ValueError, msgspec.MsgspecError, InvalidRequestError)
 
