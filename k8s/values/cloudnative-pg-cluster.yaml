@@ -22,7 +22,7 @@ spec:
       # Promote a standby only if it is known to have every acknowledged commit.
       failoverQuorum: true
     parameters:
-      # 14 for each replica: five services with four replicas and one more during a rollout, and 20 spare.
-      max_connections: "370"
+      # 16 for each replica: five services with four replicas and one more during a rollout, and 20 spare.
+      max_connections: "420"
       # Two-phase commit needs one per participant for each transaction in flight.
       max_prepared_transactions: "256"

@@ -30,7 +30,7 @@ spec:
           args:
             - postgres
             - --listen_addresses=*
-            - --max_connections=356
+            - --max_connections=404
             # Two-phase commit needs one per participant for each transaction in flight.
             - --max_prepared_transactions=256
             - --shared_buffers=128MB

@@ -85,7 +85,7 @@ class Coordinator:
 
         Raises:
             ValueError: If the coordinator does not have the saga, or the id has another form.
-            InvalidRequestError: If a string in the input has a NUL character, which PostgreSQL cannot store.
+            InvalidRequestError: If the input is over 1 MiB, or has a NUL character, which PostgreSQL cannot store.
             UnavailableError: If this replica is cut off from a participant that another replica can reach.
         """
         compiled = self.sagas.get((saga.name, saga.version))

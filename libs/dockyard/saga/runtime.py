@@ -21,6 +21,7 @@ from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
+from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size
 from dockyard.saga import decisions
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import EXTERNAL, LOCAL, Decision
@@ -161,6 +162,7 @@ class CoordinatorRuntime:
             self.context.membership.token,
             saga.declaration.sensitive,
         )
+        check_size(msgspec.json.encode(instance.input), f"the input of saga {instance.saga}", SAGA_VALUE_BYTES_MAX)
         if contains_nul(instance.input):
             raise InvalidRequestError(f"the input of saga {instance.saga} must not contain a NUL character")
         tx.unit.defer(self._insert, instance)

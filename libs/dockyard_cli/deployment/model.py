@@ -18,7 +18,7 @@ from dockyard_cli.deployment_secrets import (
 from dockyard_cli.local.service_config import PORT_SETTINGS
 from dockyard_cli.system import FILE_NAME, DeployOptions, ServiceSpec, System, SystemFileError
 
-CONNECTIONS_PER_REPLICA = 14
+CONNECTIONS_PER_REPLICA = 16
 # For migrations, the audit and administrators.
 SPARE_CONNECTIONS = 20
 MIGRATION_MEMORY_MIB_MIN = 192

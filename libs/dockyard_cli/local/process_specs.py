@@ -31,7 +31,7 @@ TRACES_PORT = 8112
 CONSOLE_PORT = 8100
 PROBE_TIMEOUT_SECONDS = 2.0
 HTTP_OK = b"HTTP/1.1 200 "
-# A service process has up to 14 pooled database connections (8 main, 4 short-lock, 2 cluster), and opens occasional
+# A service process has up to 16 pooled connections (8 main, 4 short-lock, 2 reserved, 2 cluster), and opens occasional
 # ones for rebuilds and admin actions.
 CONNECTIONS_PER_PROCESS = 18
 # The WAL can reach about twice max_wal_size, or 4 GB, and a slow machine replays 10 MB per second.
