@@ -34,7 +34,7 @@ _STOPS = (
         demonstration="Shipping is frozen, so an order stays undecided after inventory has done its part.",
         control="The same order as a saga, which shows the deduction before the decision.",
         experiment=transactions.two_phase_commit,
-        code=["libs/dockyard/participant/prepared_transactions.py", "libs/dockyard/saga/compiler.py"],
+        code=["libs/dockyard/participant/two_phase.py", "libs/dockyard/saga/compiler.py"],
         page="patterns.md#two-phase-commit",
     ),
     Stop(

@@ -3,7 +3,14 @@
 Each mutant quotes source code and needs updating when that code changes, so only the core logic is covered.
 """
 
-from tests.mutants.definitions import access, barrier, domains, resilience, sagas
+from tests.mutants.definitions import access, barrier, domains, execution, resilience, sagas
 from tests.mutants.mutant import Mutant
 
-MUTANTS: tuple[Mutant, ...] = (*barrier.MUTANTS, *sagas.MUTANTS, *resilience.MUTANTS, *domains.MUTANTS, *access.MUTANTS)
+MUTANTS: tuple[Mutant, ...] = (
+    *barrier.MUTANTS,
+    *execution.MUTANTS,
+    *sagas.MUTANTS,
+    *resilience.MUTANTS,
+    *domains.MUTANTS,
+    *access.MUTANTS,
+)

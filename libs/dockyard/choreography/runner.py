@@ -18,8 +18,7 @@ from dockyard.execution.results import from_outcome, known_result, record_outcom
 from dockyard.grpc.validation import validate_message
 from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
 from dockyard.messaging.topics import Topic
-from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.pending_outcomes import OutcomeListeners, Pending, RecordedOutcomes
+from dockyard.participant.action_command import ActionCommand, OutcomeListeners, Pending, RecordedOutcomes
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context

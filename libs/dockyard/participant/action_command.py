@@ -1,6 +1,6 @@
-"""The command that performs, confirms or compensates an action."""
+"""The command that performs, confirms or compensates an action, and the listeners for outcomes that come later."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import Context as Variables
 from contextvars import copy_context
 from dataclasses import dataclass, field
@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 from opentelemetry.context import Context, get_current
 
+from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation, build_claim_request
@@ -17,6 +18,9 @@ from dockyard.participant.action import Action
 from dockyard.telemetry.tracing import current_traceparent, use_context
 from dockyard.transaction import Transaction
 
+# Commands with their outcomes: the action's result, None, or a `RejectedError`.
+RecordedOutcomes = Sequence[tuple[BarrierKey, Any]]
+OutcomeListener = Callable[[UnitOfWork, RecordedOutcomes], Awaitable[None]]
 R = TypeVar("R")
 
 
@@ -81,3 +85,23 @@ class ActionCommand:
                 return await run(Transaction(unit, self.transaction_id, self.step, self.mode, current_traceparent()))
 
         return HandlerCall(name, run_in_trace, timeout_seconds, self.variables)
+
+
+class Pending:
+    """The outcome of a command that was accepted, and whose result `OutcomeListeners` will receive."""
+
+
+class OutcomeListeners:
+    """The functions that run in each transaction that records outcomes of a service's external actions."""
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._listeners: list[OutcomeListener] = []
+
+    def add(self, listener: OutcomeListener) -> None:
+        """Register a listener at startup."""
+        self._listeners.append(listener)
+
+    async def notify(self, unit: UnitOfWork, outcomes: RecordedOutcomes) -> None:
+        """Run the listeners in the unit of work that records `outcomes`."""
+        for listener in self._listeners:
+            await listener(unit, outcomes)

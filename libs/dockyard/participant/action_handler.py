@@ -31,7 +31,7 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
-from dockyard.participant.registered_action import RegisteredAction
+from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.transaction import Transaction
 

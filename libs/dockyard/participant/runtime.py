@@ -1,23 +1,173 @@
-"""The participant runtime of a running service, which routes commands to its actions."""
+"""The base class of a service's actions, and the runtime that routes commands to them."""
 
 import math
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Generic, TypeVar, cast
+
+from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
-from dockyard.errors import InvalidRequestError
+from dockyard.errors import InvalidRequestError, PermissionDeniedError, TransactionExpiredError
+from dockyard.execution.barrier import LOCAL_STEP_PREFIX, Operation
+from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.results import NO_EFFECT, StoredResult, encode_result
+from dockyard.execution.signatures import check_handler, name_of
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.audit_trail import AuditTrail, read_trail
+from dockyard.participant.audit_trail import ActionLabels, AuditTrail, read_trail
+from dockyard.participant.commands import bind_key, key_transaction_id
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.participant.retention import start_key_purge, start_transaction_purge
 from dockyard.participant.termination import HoldResolver
 from dockyard.participant.two_phase import gid_prefix
+from dockyard.runtime.ids import is_sortable_id
+from dockyard.runtime.request_context import callers_key
+from dockyard.transaction import Transaction
 
-if TYPE_CHECKING:
-    from dockyard.participant.registered_action import RegisteredAction
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
+
+Finder = Callable[[Transaction], Awaitable[ResultT | None]]
+
+HAS_COORDINATOR = text("SELECT EXISTS (SELECT FROM barrier WHERE transaction_id = :id AND coordinator <> '')")
+
+
+class RegisteredAction(ABC, Generic[RequestT, ResultT]):
+    """A service's implementation of an `Action`, which coordinators, choreography rules and its own API can run.
+
+    Attributes:
+        action: The contract.
+        labels: The descriptions in audit trails and timelines. If None, they are built from the step's name.
+        options: The handlers' timeout, and whether they use group commit.
+    """
+
+    def __init__(
+        self,
+        get_context: Callable[[], ServiceContext],
+        action: Action[RequestT, ResultT],
+        labels: ActionLabels | None,
+        options: HandlerOptions,
+    ) -> None:
+        self.options = options
+        self.action = action
+        self.labels = labels
+        self._get_context = get_context
+        self._finder: Finder[ResultT] | None = None
+
+    async def __call__(
+        self, request: RequestT, *, transaction_id: str | None = None, key: str | None = None
+    ) -> ResultT:
+        """Perform the action at most once per transaction, for example from the service's own REST endpoint.
+
+        Args:
+            request: Passed to the handler.
+            transaction_id: The id by which the action can be undone. Defaults to `transaction_id_for(key)`.
+            key: The client's idempotency key.
+
+        Raises:
+            RejectedError: If the handler rejected the request, now or earlier, or the action was undone first.
+            IdempotencyKeyReusedError: If the transaction id or the key was used with a different request.
+            PermissionDeniedError: If the id is a coordinator's, or has the form of one, as those from `new_id` do.
+            UnavailableError: If the action had no effect. Retry.
+            InDoubtError: If the outcome is unknown. Retry with the same arguments.
+            ValueError: If neither `transaction_id` nor `key` is given.
+        """
+        if transaction_id is not None:
+            command = ActionCommand(self.action, transaction_id, Operation.DO, request)
+            return cast(ResultT, await self._execute_local(command, key))
+        if key is None:
+            raise ValueError(f"pass transaction_id or key, so that a retry of {self.action.name} can be recognised")
+        command = ActionCommand(self.action, self.transaction_id_for(key), Operation.DO, request)
+        return cast(ResultT, await self._execute_local(command, None))
+
+    async def undo(self, transaction_id: str, *, key: str | None = None) -> ResultT | None:
+        """Compensate a transaction's action, or cancel its hold, at most once. A later action is rejected.
+
+        Args:
+            transaction_id: The id under which the action was performed.
+            key: The client's idempotency key, which then cannot be used for another transaction.
+
+        Returns:
+            The result of the action that was undone, or None if the action had not taken effect.
+
+        Raises:
+            RejectedError: If the compensation was rejected, now or earlier.
+            PermissionDeniedError: If the id is a coordinator's, or has the form of one, as those from `new_id` do.
+        """
+        return await self._execute_local(ActionCommand(self.action, transaction_id, Operation.UNDO), key)
+
+    def transaction_id_for(self, key: str) -> str:
+        """Return the transaction id of an action that the current caller performs with only an idempotency key."""
+        return key_transaction_id(callers_key(key))
+
+    def find(self, finder: Finder[ResultT]) -> Finder[ResultT]:
+        """Declare `async def hook(tx)`, which rebuilds the action's result for `tx.id` from the service's own tables.
+
+        It lets an action be compensated after its idempotency record was purged, which happens
+        `TRANSACTION_HISTORY_RETENTION_DAYS` after the transaction ended. Without it such a compensation is rejected.
+        It must return None if the action never took effect or has been compensated.
+        """
+        check_handler(finder, "tx")
+        self._finder = finder
+        return finder
+
+    @property
+    def missing_compensation(self) -> str | None:
+        """The decorator that would declare the action's compensation, or None if it has one."""
+        return None
+
+    def start(self, context: ServiceContext) -> None:
+        """Add the action to the participant runtime of one run. The service calls this at startup."""
+        context.get(ParticipantRuntime).add_action(self)
+
+    @abstractmethod
+    async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
+        """Execute a command in database transactions of its own. See `ParticipantRuntime.execute`."""
+
+    @abstractmethod
+    async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> Sequence[Any]:
+        """Execute commands in the caller's unit of work. See `ParticipantRuntime.execute_in_unit`."""
+
+    async def find_purged_result(self, tx: Transaction) -> StoredResult:
+        """Rebuild the result of an action whose record may have been purged, or return `NO_EFFECT`.
+
+        Raises:
+            TransactionExpiredError: If the action has no `find` hook.
+        """
+        if self._finder is None:
+            raise TransactionExpiredError(
+                f"the record of {self.action.name} in transaction {tx.id} may have been purged,"
+                " and the action has no `find` hook to rebuild it"
+            )
+        result = await self._finder(tx)
+        return NO_EFFECT if result is None else encode_result(name_of(self._finder), result, self.action.result_codec)
+
+    async def _execute_local(self, command: ActionCommand, key: str | None) -> ResultT | None:
+        context = self._get_context()
+        await _refuse_coordinated(context, command.transaction_id)
+        if key is not None:
+            operation = self.action.name if command.operation is Operation.DO else f"undo-{self.action.name}"
+            payload = command.transaction_id.encode() + command.claim_request.fingerprint
+            await bind_key(context, callers_key(key), operation, payload)
+        return await self.execute(context, command, math.inf)
+
+
+async def _refuse_coordinated(context: ServiceContext, transaction_id: str) -> None:
+    """Raise `PermissionDeniedError` for a coordinator's transaction, whose state would not match a direct change.
+
+    A saga's id is recognised by its form, even before its first command arrives. Choreography can use other ids.
+    """
+    if not (is_sortable_id(transaction_id) or transaction_id.startswith(LOCAL_STEP_PREFIX)):
+        async with context.database.read() as connection:
+            if not await connection.scalar(HAS_COORDINATOR, {"id": transaction_id}):
+                return
+    raise PermissionDeniedError(
+        f"one step of {transaction_id} cannot be changed alone; cancel the whole transaction at its coordinator",
+        code="coordinated-transaction",
+    )
 
 
 class ParticipantRuntime:
@@ -40,7 +190,7 @@ class ParticipantRuntime:
         context.get(start_key_purge)
         context.get(start_transaction_purge)
 
-    def add_action(self, registered: "RegisteredAction[Any, Any]") -> None:
+    def add_action(self, registered: RegisteredAction[Any, Any]) -> None:
         """Make an action available under its name."""
         self._actions[registered.action.name] = registered
 
@@ -84,7 +234,7 @@ class ParticipantRuntime:
         async with self.context.database.read() as connection:
             return await read_trail(connection, transaction_id, labels, gid_prefix(self.context.name))
 
-    def _get(self, name: str) -> "RegisteredAction[Any, Any]":
+    def _get(self, name: str) -> RegisteredAction[Any, Any]:
         if name not in self._actions:
             known = ", ".join(sorted(self._actions)) or "none"
             raise InvalidRequestError(f"{self.context.name} has no action {name}; its actions are: {known}")

@@ -48,7 +48,7 @@ from dockyard.participant.action_handler import ActionHandler, RequestHandler
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import CommandHandler
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
-from dockyard.participant.registered_action import RegisteredAction
+from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router
 from dockyard.resilience.admission import AdmissionController

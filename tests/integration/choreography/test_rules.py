@@ -16,8 +16,8 @@ from dockyard.db import migrate
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.executor import HandlerOptions
-from dockyard.participant.pending_outcomes import OutcomeListeners, Pending
-from dockyard.participant.registered_action import RegisteredAction
+from dockyard.participant.action_command import OutcomeListeners, Pending
+from dockyard.participant.runtime import RegisteredAction
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox

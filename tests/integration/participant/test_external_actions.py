@@ -24,7 +24,7 @@ from dockyard.errors import StartupError
 from dockyard.execution.barrier import Operation
 from dockyard.participant import ExternalActionHandler, ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.recovery import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
+from dockyard.participant.external.executor import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome

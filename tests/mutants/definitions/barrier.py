@@ -95,8 +95,8 @@ MUTANTS = (
     Mutant(
         "the steps of a transaction share one prepared transaction",
         "libs/dockyard/participant/two_phase.py",
-        'return f"{command.transaction_id} {command.step}"',
-        "return command.transaction_id",
+        '{command.transaction_id} {command.step}"',
+        '{command.transaction_id}"',
         ("tests/integration/participant/test_actions.py::test_two_steps_of_one_transaction_are_independent",),
     ),
     Mutant(

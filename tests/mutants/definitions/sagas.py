@@ -116,8 +116,8 @@ MUTANTS = (
     Mutant(
         "a participant reports no rejection as stored",
         "libs/dockyard/execution/results.py",
-        "details=outcome.details, is_stored=True",
-        "details=outcome.details",
+        "details=stored.details, is_stored=True",
+        "details=stored.details",
         (f"{UNSTORED_REJECTIONS}::test_stored_rejection_of_the_pivot_fails_the_saga",),
     ),
     Mutant(
@@ -132,8 +132,8 @@ MUTANTS = (
     Mutant(
         "a result that cannot be decoded is reported as a rejection",
         "libs/dockyard/execution/results.py",
-        "except InvalidRequestError as error:",
-        "except () as error:",
+        "except InvalidRequestError as error:\n        raise InDoubtError",
+        "except () as error:\n        raise InDoubtError",
         (f"{UNSTORED_REJECTIONS}::test_result_that_cannot_be_decoded_is_not_a_rejection",),
     ),
     Mutant(
@@ -181,8 +181,8 @@ MUTANTS = (
     Mutant(
         "a local step's idempotency record is not kept",
         "libs/dockyard/saga/local_steps.py",
-        "for key, outcome in stored.items() if outcome is None]",
-        "for key in stored]",
+        "LOCAL_STEP_PREFIX + self.run.saga_id,",
+        "LOCAL_STEP_PREFIX + str(id(self)),",
         ("tests/integration/coordinator/test_sagas.py::test_recovery_repeats_no_local_effect_and_restores_its_result",),
     ),
     Mutant(

@@ -12,17 +12,15 @@ from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import from_outcome, to_result
 from dockyard.execution.signatures import check_handler
 from dockyard.participant.action import Action
-from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.action_command import ActionCommand, Pending
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
-from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
+from dockyard.participant.external.executor import CallRecovery, ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.external.recovery import CallRecovery
 from dockyard.participant.external.transactions import Waiting
-from dockyard.participant.pending_outcomes import Pending
-from dockyard.participant.registered_action import RegisteredAction
+from dockyard.participant.runtime import RegisteredAction
 from dockyard.runtime.failpoints import declare_failpoints
 
 RequestT = TypeVar("RequestT")

@@ -17,13 +17,12 @@ from dockyard.execution.barrier import (
 from dockyard.execution.calls import call_handlers
 from dockyard.execution.results import NO_EFFECT, Outcome, StoredResult, from_outcome, known_result, to_stored
 from dockyard.execution.signatures import name_of
-from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.action_command import ActionCommand, OutcomeListeners
 from dockyard.participant.external import call_table
 from dockyard.participant.external.call_table import StepRecords, UnfinishedCall
 from dockyard.participant.external.functions import DeclaredFunctions, Hook, decode_argument
 from dockyard.participant.external.plan import CallKind, NoCall, RepeatCall, StartCall, WaitFor, decide
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds
-from dockyard.participant.pending_outcomes import OutcomeListeners
 from dockyard.transaction import Transaction
 
 ALREADY_COMPENSATED = StoredResult(code="already-compensated", message="the action was cancelled before it finished")

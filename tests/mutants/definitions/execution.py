@@ -1,0 +1,67 @@
+"""Deliberate bugs in the isolation of handlers, for mutation testing."""
+
+from tests.mutants.mutant import Mutant
+
+ISOLATION = "tests/integration/execution/test_handler_isolation.py"
+EQUIVALENCE = "tests/integration/execution/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
+
+MUTANTS = (
+    Mutant(
+        "the calls of a group share their context variables",
+        "libs/dockyard/execution/watchdog.py",
+        "await _run_in_context(coroutine, call.context.copy())",
+        "await coroutine",
+        (f"{ISOLATION}::test_a_group_gives_each_call_its_own_context_variables",),
+    ),
+    Mutant(
+        "a slow handler's transaction is not kept alive",
+        "libs/dockyard/execution/watchdog.py",
+        "await connection.keep_alive()",
+        "pass",
+        (
+            "tests/integration/execution/test_frozen_pivot.py::test_a_replica_frozen_inside_a_pivot_does_not_block_the_takeover",
+        ),
+    ),
+    Mutant(
+        "a handler's own OSError counts as an outage",
+        "libs/dockyard/db/errors.py",
+        "exc.DBAPIError, ConnectionLostError)",
+        "exc.DBAPIError, OSError)",
+        (f"{ISOLATION}::test_handlers_that_fail_harm_no_other_call[command-alone]",),
+    ),
+    Mutant(
+        "a projection keeps a handler's database settings",
+        "libs/dockyard/eventsourcing/projection.py",
+        "await connection.reset_settings()",
+        "pass",
+        (f"{ISOLATION}::test_handlers_that_fail_harm_no_other_call[projection-alone]",),
+    ),
+    Mutant(
+        "one handler can take every connection",
+        "libs/dockyard/execution/executor.py",
+        "slot_count + SHORT_LOCK_POOL_SIZE // 2",
+        "100",
+        (f"{ISOLATION}::test_a_handler_that_hangs_in_every_call_leaves_connections_for_others",),
+    ),
+    Mutant(
+        "a group keeps its session after a delete",
+        "libs/dockyard/db/session.py",
+        "self.has_changes = self.needs_reload = True",
+        "self.has_changes = True",
+        (EQUIVALENCE,),
+    ),
+    Mutant(
+        "a group keeps its session after raw SQL",
+        "libs/dockyard/execution/calls.py",
+        "session.needs_reload or connection.raw_statement_count != statements",
+        "session.needs_reload",
+        (EQUIVALENCE,),
+    ),
+    Mutant(
+        "a group keeps the changes of a rejected call",
+        "libs/dockyard/execution/calls.py",
+        "if session.has_changes or (",
+        "if (",
+        (EQUIVALENCE,),
+    ),
+)
