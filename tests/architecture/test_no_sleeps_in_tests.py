@@ -1,4 +1,4 @@
-"""A lint test that forbids fixed sleeps in tests, except in loops, in fake clocks and `sleep(0)`."""
+"""A lint test that forbids fixed sleeps in tests, except in loops, in fake clocks, in `work_for` and `sleep(0)`."""
 
 import ast
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from tests.architecture.source_files import callee_name, modules
 
 def sleeps_outside_loops(node: ast.AST, looping: bool = False) -> Iterator[int]:
     """Yield the line numbers of non-zero `sleep` calls, except in a loop or in a clock's own `sleep` method."""
-    looping = looping or (isinstance(node, ast.AsyncFunctionDef) and node.name == "sleep")
+    looping = looping or (isinstance(node, ast.AsyncFunctionDef) and node.name in {"sleep", "work_for"})
     if isinstance(node, ast.Call) and callee_name(node) == "sleep" and not looping:
         zero = bool(node.args) and isinstance(node.args[0], ast.Constant) and node.args[0].value == 0
         if not zero:

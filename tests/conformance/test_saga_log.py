@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import asyncpg
 import pytest
+from dockyard.saga.log import LogBusyError
 import pytest_asyncio
 from sqlalchemy import text
 
@@ -351,28 +352,17 @@ async def test_a_forced_end_has_an_outcome(database: Database) -> None:
     assert tuple(row) == ("ended", "forced", "")
 
 
-async def test_concurrent_writers_do_not_deadlock(database: Database) -> None:
-    """Check that two saga log writers do not deadlock when they write the same sagas in opposite order.
-
-    A third transaction blocks both writers in the middle.
-    """
+async def test_a_write_does_not_wait_for_a_locked_saga(database: Database) -> None:
+    """A writer that never waits cannot deadlock with another, and is not delayed by a slow pivot or abort."""
     log = PostgresSagaLog(database)
-    names = [f"o{number:02}" for number in range(50)]
-    await _make_starter(database)([instance(name) for name in names])
-    mine = [log_append(name, Started(), TakenOver("mine")) for name in names]
-    other = [log_append(name, Started(), TakenOver("other")) for name in reversed(names)]
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group, rolled_back(database) as connection:
-        await connection.execute(text("INSERT INTO saga_log VALUES ('o25', 1, now(), '{}')"))
-        writers = [group.create_task(log.write(tails)) for tails in (mine, other)]
-        while await _count_lock_waiters(database) < len(writers):
-            pass
-    conflicts = [set(writer.result()) for writer in writers]
-    assert not conflicts[0] & conflicts[1] and conflicts[0] | conflicts[1] == set(names)
-
-
-async def _count_lock_waiters(database: Database) -> int:
-    async with database.read() as connection:
-        return int(await connection.scalar(COUNT_LOCK_WAITERS) or 0)
+    await _make_starter(database)([instance("o1"), instance("o2")])
+    appends = [log_append(name, Started(), TakenOver("mine")) for name in ("o1", "o2")]
+    async with rolled_back(database) as connection:
+        await connection.execute(text("SELECT FROM sagas WHERE saga_id = 'o2' FOR UPDATE"))
+        with pytest.raises(LogBusyError) as busy:
+            await log.write(appends)
+    assert list(busy.value.saga_ids) == ["o2"]
+    assert not await log.write(appends)
 
 
 async def test_sagas_start_only_if_their_transaction_commits(database: Database) -> None:

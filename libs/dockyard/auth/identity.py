@@ -17,7 +17,7 @@ OPERATOR_EVENTS = "operator:events"
 def current_caller() -> Caller:
     """Return the caller of the route or gRPC method that is running.
 
-    Handlers of commands, actions and events run outside the request. Pass them the subject in their input.
+    A command's handler also sees it. Saga steps and subscribers run outside the request, so pass them the subject.
 
     Raises:
         UnauthenticatedError: If the route or method allows anonymous calls, or no request is being handled.

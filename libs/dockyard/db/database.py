@@ -64,7 +64,7 @@ class DatabaseTimeouts:
 
     @property
     def response_seconds(self) -> float:
-        """How long the client waits for the response to a statement."""
+        """The time for which the client waits for the response to a statement."""
         return self.statement_seconds + RESPONSE_MARGIN_SECONDS + self.breakpoint_seconds
 
     def to_settings(self) -> dict[str, str]:

@@ -110,6 +110,7 @@ ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
 _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
     "body-too-large": ProblemType("The request body exceeds the size limit.", SEND_LESS),
     "malformed-body": ProblemType("The request body cannot be parsed as its Content-Type.", FIX_REQUEST),
+    "payload-too-large": ProblemType("A request, result or event exceeds the size limit.", FIX_REQUEST),
     "headers-too-large": ProblemType("The URL and headers exceed the size limit.", SEND_FEWER_HEADERS),
     "http-rejected": ProblemType("The HTTP layer rejected the request. The status gives the reason.", FIX_REQUEST),
     "idempotency-key-invalid": ProblemType("The Idempotency-Key must be 1 to 255 visible characters.", FIX_REQUEST),
@@ -214,7 +215,8 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "saga-ownership-lost": ProblemType("Another replica has taken over the transaction.", RELOAD_STATE),
     "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
     "invalid-result": ProblemType("A participant's result does not match the action's contract.", CHECK_OUTCOME),
-    "step-timeout": ProblemType("A local saga step did not finish in time.", CHECK_OUTCOME),
+    "handler-timeout": ProblemType("The handler did not finish in time, and was rolled back.", RETRY),
+    "request-failed": ProblemType("The request function of a saga's step raised an error.", DO_NOT_RETRY),
     "timeout": ProblemType("A service did not respond in time.", CHECK_OUTCOME),
     "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),

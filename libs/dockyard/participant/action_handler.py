@@ -214,7 +214,8 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         ]
         confirm_outcomes = await _confirm_without_hold(unit, unheld_confirms)
         plans: dict[ActionCommand, NewCall | Outcome] = {}
-        for command, verdict in verdicts.items():
+        # Cancels and compensations run first, so that new requests can use what they release.
+        for command, verdict in sorted(verdicts.items(), key=lambda item: item[0].operation is Operation.DO):
             if (outcome := known[command] or confirm_outcomes.get(command)) is not None:
                 plans[command] = outcome
                 continue

@@ -73,7 +73,8 @@ class SupervisedTask:
     async def _run_once(self) -> Exception:
         """Run the background task once and return the error that stopped it. Fatal errors are raised."""
         try:
-            await self._target()
+            # In a task of its own, because a failed `TaskGroup` can leave its task marked as being cancelled.
+            await asyncio.ensure_future(self._target())  # noqa: TID251
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
             if task is None or task.cancelling():

@@ -52,7 +52,7 @@ def add_write_routes(service: Service[Any]) -> None:
         notes.append(note)
         return SavedNote(len(notes), get_caller_id())
 
-    command = service.command()(save)
+    command = service.command(group_commit=True)(save)
     action = service.action(Action("notes", "save-note", request=Note, result=SavedNote))(save)
 
     @action.compensate
@@ -155,6 +155,7 @@ async def test_caller_does_not_leak_into_a_pipelined_request(client: httpx.Async
 
 
 @pytest.mark.parametrize("path", ["/command", "/action"])
-async def test_batch_handlers_have_no_caller(client: httpx.AsyncClient, path: str) -> None:
-    """A batch holds the requests of several callers, so it must not run as the one that started it."""
-    assert (await post(client, path, ADA))["caller"] is None
+async def test_a_handler_sees_only_its_own_caller(client: httpx.AsyncClient, path: str) -> None:
+    responses = await asyncio.gather(*(post(client, path, headers) for headers in (ADA, GRACE)))
+
+    assert [response["caller"] for response in responses] == ["user:ada", "user:grace"]

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 import httpx
 import pytest
+from dockyard.execution.results import StoredResult
 
 from dockyard import InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
 from dockyard.participant.grpc_commands import ActionDispatcher
@@ -186,9 +187,16 @@ async def test_request_function_that_rejects_a_retry_does_not_hide_the_first_att
 
 
 async def test_result_that_cannot_be_decoded_is_not_a_rejection(system: System) -> None:
+    await system.hotels.execute(RESERVE, "trip_1", Rooms())
+    await system.hotels.rows("UPDATE barrier SET result = $1", StoredResult(b"{}").encode())  # Another release's.
     with pytest.raises(InDoubtError, match="not a valid Reservation"):
+        await system.hotels.execute(RESERVE, "trip_1", Rooms())
+
+
+async def test_result_that_could_not_be_decoded_is_not_committed(system: System) -> None:
+    with pytest.raises(TypeError, match="the result of reserve cannot be stored"):
         await system.hotels.execute(RESERVE, "trip_1", Rooms(fault="invalid-result"))
-    assert await system.free_rooms() == 9
+    assert await system.free_rooms() == 10
 
 
 @pytest.mark.parametrize("action", ["retry", "compensate"])

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
+from typing import Any, cast
 
 from sqlalchemy import text
 from sqlalchemy.exc import DBAPIError, IntegrityError
@@ -13,6 +14,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import RejectedError
 
+from tests.slow_work import work_for
 SEED_SQL = (
     "CREATE TABLE notes (name text PRIMARY KEY, tenant text, setting text)",
     "CREATE TABLE parents (id int PRIMARY KEY)",
@@ -21,11 +23,13 @@ SEED_SQL = (
 INSERT_NOTE = text("INSERT INTO notes VALUES (:name, :tenant, coalesce(current_setting('app.tenant', true), ''))")
 
 tenant = ContextVar("tenant", default="")
+# The tasks of handlers that have ignored their cancellation.
+abandoned: set[asyncio.Future[Any]] = set()
 
 
 @dataclass(frozen=True)
 class Behaviour:
-    """What a handler does after its first write, and how its call ends: "done", or the error's code or class."""
+    """A handler's work after its first write, and the end of its call: "done", or the error's code or class."""
 
     run: Callable[[AsyncSession], Awaitable[object]]
     outcome: str
@@ -160,7 +164,7 @@ QUICK = tuple(CATALOGUE)
 
 @ends_as("done")
 async def awaits_for_four_seconds(session: AsyncSession) -> None:
-    await asyncio.sleep(4)
+    await work_for(4)
     await session.execute(text("SELECT 1"))
 
 
@@ -173,7 +177,8 @@ async def never_returns(session: AsyncSession) -> None:
 async def ignores_its_cancellation(session: AsyncSession) -> None:
     with suppress(asyncio.CancelledError):
         await asyncio.Event().wait()
-    await asyncio.sleep(0.5)
+    abandoned.add(cast(asyncio.Future[Any], asyncio.current_task()))
+    await work_for(0.5)
     await session.execute(INSERT_NOTE, {"name": "written too late", "tenant": ""})
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from sqlalchemy import text
 
 from dockyard import Saga, SagaRun, Service, Transaction
+from tests.slow_work import work_for
 from tests.conftest import DatabaseFactory
 from tests.running_service import run_service
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -31,7 +32,7 @@ booking = Saga("booking", input=Trip)
 async def confirm(tx: Transaction, run: SagaRun[Trip]) -> None:
     await tx.session.execute(CONFIRM, {"replica": "frozen" if __name__ == "__main__" else "survivor"})
     if __name__ == "__main__":
-        await asyncio.sleep(service.settings.database_idle_transaction_timeout_seconds + 1)
+        await work_for(service.settings.database_idle_transaction_timeout_seconds + 1)
         await tx.session.execute(text("SELECT 1"))
         os.write(1, b"still in the transaction\n")
         os.kill(os.getpid(), signal.SIGSTOP)

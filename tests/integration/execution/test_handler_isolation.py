@@ -16,7 +16,7 @@ from dockyard.eventsourcing import RecordedEvent
 from dockyard.execution.barrier import Operation
 from dockyard.participant import ExternalCall
 from tests.conftest import DatabaseFactory
-from tests.integration.execution.bad_handlers import CATALOGUE, QUICK, SEED_SQL, handle, tenant
+from tests.integration.execution.bad_handlers import CATALOGUE, QUICK, SEED_SQL, abandoned, handle, tenant
 from tests.running_service import RunningService, describe, run_service, together
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -200,11 +200,14 @@ def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
 async def check_isolation(run_notes: Any, kind: Any, bad_names: Collection[str], *, group_commit: bool) -> None:
     service = Service("notes")
     call = kind(service, group_commit=group_commit)
+    abandoned.clear()
     names = [name for number, bad_name in enumerate(bad_names) for name in (bad_name, f"healthy-{number}")]
 
     async with run_notes(service) as running:
         outcomes = await together(*(call(running, name) for name in names))
         await call(running, "healthy-last")
+        if abandoned:
+            await asyncio.wait(abandoned, timeout=WAIT_TIMEOUT_SECONDS)
         notes = await running.rows("SELECT * FROM notes")
 
     expected = {name: CATALOGUE[name].outcome if name in CATALOGUE else "done" for name in names}
@@ -229,7 +232,6 @@ async def test_handlers_that_fail_harm_no_other_call(run_notes: Any, kind: Any, 
 )
 async def test_handlers_that_hang_harm_no_other_call(run_notes: Any, kind: Any, group_commit: bool) -> None:
     await check_isolation(run_notes, kind, CATALOGUE.keys() - QUICK, group_commit=group_commit)
-    await asyncio.sleep(0.5)  # The handler that ignores its cancellation ends.
 
 
 @pytest.mark.parametrize("kind", [command, action])

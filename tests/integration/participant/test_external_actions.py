@@ -139,7 +139,7 @@ async def test_an_action_needs_only_its_function(url: str) -> None:
             notify.undo("key:k"), running.execute(notify.action, "t1", Application(), mode=RESERVE)
         ):
             assert describe(error) == "invalid-request" and "declare it with @notify." in error.message
-    notify.try_(lambda call, application: asyncio.sleep(0))
+    notify.try_(notify.function)
     with pytest.raises(StartupError, match=r"@notify\.confirm and @notify\.cancel"):
         async with run_service(service, url):
             pass

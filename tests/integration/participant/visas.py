@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter, deque
+from functools import partial
 from dataclasses import dataclass
 
 from sqlalchemy import text
@@ -126,13 +127,21 @@ def create_service(
         apply.cancel_in_doubt(block)
     apply.before(_check_application)
     apply.after(_record_decision)
-    issue.before(lambda tx, _: _write(tx, "issuing"))
-    issue.after(lambda tx, _: _write(tx, "issued"))
-    withdraw.before(lambda tx, _: _write(tx, "withdrawing"))
-    withdraw.after(lambda tx, visa: _write(tx, f"withdrawn {visa.number}"))
+    issue.before(partial(_write_entry, "issuing"))
+    issue.after(partial(_write_entry, "issued"))
+    withdraw.before(partial(_write_entry, "withdrawing"))
+
+    @withdraw.after
+    async def record_withdrawal(tx: Transaction, visa: Visa) -> None:
+        await _write(tx, f"withdrawn {visa.number}")
+
     apply.find(_find_visa)
     service.choreography(RULES)
     return service, apply
+
+
+async def _write_entry(entry: str, tx: Transaction, _: object) -> None:
+    await _write(tx, entry)
 
 
 async def _write(tx: Transaction, entry: str) -> None:

@@ -228,7 +228,7 @@ async def test_pgbouncer_in_session_mode_keeps_timeouts(make_database: DatabaseF
         async with open_database(url) as database:
             await database.check_server()
             async with database.transaction() as connection:
-                assert await connection.scalar(text("SHOW lock_timeout")) == "5s"
+                assert await connection.scalar(text("SHOW lock_timeout")) == "4s"
 
 
 async def test_pgbouncer_in_transaction_mode_is_rejected(

@@ -152,7 +152,7 @@ async def test_connection_is_discarded_after_a_timeout(
             async with asyncio.timeout(0):
                 await connection.execute(text("SELECT pg_sleep(60)"))
 
-    with pytest.raises(UnavailableError):
+    with pytest.raises(TimeoutError):  # The application's own timeout is not an outage.
         await time_out()
     async with begin(database) as connection:
         assert await connection.scalar(BACKEND_PID) not in backend

@@ -94,7 +94,7 @@ async def test_slow_local_commit_does_not_delay_other_sagas() -> None:
         harness.start("o1", saga=LONG)
         await run_until_idle()
         harness.start("o2", saga=LONG)
-        await run_until_idle()
+        await advance_time(harness.clock, 3 * FLUSH_INTERVAL_SECONDS)
         assert await harness.entry_types("o2") == ["Started", "StepRejected", "UndoDecided", "Ended"]
 
 

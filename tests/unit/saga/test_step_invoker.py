@@ -13,6 +13,7 @@ from dockyard.saga.log_entries import StepDone, StepFailed
 from dockyard.saga.state_machine import RunStepInstruction, SagaState
 from dockyard.saga.step_invoker import CommandContext, StepInvoker
 from dockyard.saga.timeline import saga_events
+from tests.slow_work import work_for
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
 from tests.unit.saga.step_builders import Request, command, pivot, retriable, step
 from tests.unit.saga.test_executor import running_executor
@@ -117,7 +118,7 @@ async def attempt(call: SagaCall, participant: FakeParticipant) -> object:
 
 async def test_timeout_of_a_local_call_is_left_to_its_participant() -> None:
     async def respond_late(_: SagaCall, __: CommandContext, ___: DeliverCommandCallback) -> None:
-        await asyncio.sleep(0.01)
+        await work_for(0.01)
 
     assert await attempt(LocalCall("confirm", timeout_seconds=0.001), FakeParticipant(respond_late)) == StepDone(
         "confirm"
