@@ -116,7 +116,7 @@ services:
     command:
       - postgres
       - --listen_addresses=*
-      - --max_connections=200
+      - --max_connections=212
       # Two-phase commit needs one per participant for each transaction in flight.
       - --max_prepared_transactions=256
       - --shared_buffers=128MB

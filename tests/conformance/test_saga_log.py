@@ -1,6 +1,5 @@
 """Conformance tests for the in-memory and PostgreSQL logs of saga progress, plus tests specific to PostgreSQL."""
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -8,13 +7,22 @@ from datetime import UTC, datetime, timedelta
 
 import asyncpg
 import pytest
-from dockyard.saga.log import LogBusyError
 import pytest_asyncio
 from sqlalchemy import text
 
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, SagaLog
+from dockyard.saga.log import (
+    COMPENSATING,
+    ENDED,
+    PARKED,
+    RUNNING,
+    LogAppendRequest,
+    LogBusyError,
+    LogRecord,
+    SagaInstance,
+    SagaLog,
+)
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -37,13 +45,9 @@ from dockyard.saga.log_entries import (
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from tests.fakes.saga_log import MemorySagaLog
 from tests.transaction_rollback import rolled_back
-from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 MakeDatabase = Callable[..., Awaitable[str]]
 NOON = datetime(2026, 3, 1, 12, 0, 0, 123456, UTC)
-COUNT_LOCK_WAITERS = text(
-    "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-)
 
 EVERY_ENTRY: tuple[AnyLogEntry, ...] = (
     Started(),

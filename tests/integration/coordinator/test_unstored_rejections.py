@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 import httpx
 import pytest
-from dockyard.execution.results import StoredResult
 
 from dockyard import InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
+from dockyard.execution.results import StoredResult
 from dockyard.participant.grpc_commands import ActionDispatcher
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer

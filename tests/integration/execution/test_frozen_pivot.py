@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from sqlalchemy import text
 
 from dockyard import Saga, SagaRun, Service, Transaction
-from tests.slow_work import work_for
 from tests.conftest import DatabaseFactory
 from tests.running_service import run_service
+from tests.slow_work import work_for
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SAGA_ID = "trip_0192f3c1a5b37cde8f0123456789abcd"

@@ -2,8 +2,8 @@
 
 import asyncio
 from collections import Counter, deque
-from functools import partial
 from dataclasses import dataclass
+from functools import partial
 
 from sqlalchemy import text
 

@@ -13,8 +13,8 @@ from dockyard.saga.log_entries import StepDone, StepFailed
 from dockyard.saga.state_machine import RunStepInstruction, SagaState
 from dockyard.saga.step_invoker import CommandContext, StepInvoker
 from dockyard.saga.timeline import saga_events
-from tests.slow_work import work_for
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
+from tests.slow_work import work_for
 from tests.unit.saga.step_builders import Request, command, pivot, retriable, step
 from tests.unit.saga.test_executor import running_executor
 
