@@ -227,15 +227,14 @@ async def test_a_function_that_hangs_is_cancelled(url: str, consulate: Consulate
 
 
 async def test_the_call_gets_the_deadline_and_does_not_begin_after_it(url: str, consulate: Consulate) -> None:
-    clock = ManualClock()
-    async with open_replica(url, consulate, clock=clock) as visas:
+    async with open_replica(url, consulate, declared={"timeout_seconds": 120}) as visas:
         runtime, command = visas.running.context.get(ParticipantRuntime), ActionCommand(APPLY, "t1", DO, Application())
-        clock.advance(5)
+        now = visas.running.context.clock.monotonic()
         with pytest.raises(UnavailableError):
-            await runtime.execute(command, 4)
+            await runtime.execute(command, now)
         assert (consulate.calls, await visas.leftovers()) == ([], [])
-        await runtime.execute(command, 7)
-        assert math.isclose(consulate.deadline, 7)
+        await runtime.execute(command, now + 60)
+        assert math.isclose(consulate.deadline, now + 60)
 
 
 async def test_a_failing_hook_affects_only_its_own_command(visas: Replica, consulate: Consulate) -> None:

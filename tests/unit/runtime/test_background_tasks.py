@@ -80,9 +80,9 @@ async def test_cancelled_task_is_not_restarted() -> None:
     worker = FlakyWorker()
     async with supervised(worker, ManualClock()) as task:
         await asyncio.sleep(0)
+        await asyncio.sleep(0)
         task.cancel()
-        await asyncio.sleep(0)
-        await asyncio.sleep(0)
+        await asyncio.wait([task])
         assert task.cancelled() and worker.starts == 1
 
 
