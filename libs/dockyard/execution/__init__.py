@@ -1,1 +1,1 @@
-"""The private package that checks and runs the handlers of an application."""
+"""The private package that checks and runs an application's handlers. ADR 60 describes its modules."""

@@ -26,8 +26,6 @@ R = TypeVar("R")
 TransactionBody = Callable[[UnitOfWork, Sequence[C]], Awaitable[Sequence[R]]]
 
 GROUP_SIZE_MAX = 128
-# A group whose handlers take longer than this together is rolled back, so that a slow call delays the others no more.
-GROUP_SECONDS_MAX = 1.0
 # How long a call may wait for its turn before it fails with `UnavailableError`.
 QUEUE_SECONDS_MAX = 5.0
 
@@ -157,10 +155,10 @@ class Executor(Generic[C, R]):
 
     async def _run_group(self, calls: Sequence[C]) -> Sequence[_Finished[R] | None]:
         """Run calls in one transaction. If it certainly did not commit, return None for each."""
-        outcomes = None
+        settings, outcomes = self._context.settings, None
         try:
             async with self._context.unit(wait_for_locks=False) as unit:
-                unit.group_seconds_max = GROUP_SECONDS_MAX + self._context.settings.breakpoint_seconds
+                unit.group_seconds_max = settings.group_commit_timeout_seconds + settings.breakpoint_seconds
                 outcomes = await self._body(unit, calls)
         except Exception as error:  # The call that caused it fails again in its own transaction.
             if outcomes is not None and isinstance(error, InDoubtError):

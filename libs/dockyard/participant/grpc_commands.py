@@ -16,6 +16,7 @@ from opentelemetry.trace import SpanKind
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
     DockyardError,
+    HandlerTimeoutError,
     InDoubtError,
     InvalidRequestError,
     PayloadTooLargeError,
@@ -23,7 +24,7 @@ from dockyard.errors import (
     UnavailableError,
     ceil_ms,
 )
-from dockyard.execution.barrier import Operation
+from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.grpc.validation import validate_message
 from dockyard.participant.action import Action, RequestT
 from dockyard.participant.action_command import ActionCommand
@@ -38,6 +39,7 @@ from dockyard.v1 import participant_pb2
 
 # The maximum number of commands in one request. Coordinators send at most 128, but other clients may send more.
 COMMANDS_MAX = 500
+LATE_TIMEOUTS_MAX = 1000
 MONOTONIC = SystemClock().monotonic
 ID_LENGTH_MAX = 128
 # One day. A hold with a longer timeout would in effect be abandoned.
@@ -88,6 +90,7 @@ class ActionDispatcher:
     def __init__(self, runtime: ParticipantRuntime) -> None:
         self._runtime = runtime
         self._logged_actions: set[str] = set()
+        self._late_timeouts: dict[BarrierKey, str] = {}
 
     async def execute(self, message: participant_pb2.Command) -> bytes:
         """Execute a command, and return the action's encoded result, or empty bytes for a confirm or a compensation."""
@@ -104,8 +107,25 @@ class ActionDispatcher:
             coordinator=message.coordinator,
             hold_timeout_ms=message.hold_timeout_ms,
         )
-        result = await self._runtime.execute(command, current_request().deadline)
+        result = await self._run(command, message.time_left_ms / 1000 or math.inf)
         return action.result_codec.encode(result) if operation is Operation.DO else b""
+
+    async def _run(self, command: ActionCommand, seconds_left: float) -> Any:
+        """Run a command. If its handler times out after the coordinator has stopped waiting, tell the next attempt.
+
+        The coordinator would otherwise take every attempt for an outage, and never park the saga.
+        """
+        if message := self._late_timeouts.pop(command.key, ""):
+            raise InDoubtError(message, code=HandlerTimeoutError.default_code)
+        gives_up_at = MONOTONIC() + seconds_left
+        try:
+            return await self._runtime.execute(command, current_request().deadline)
+        except DockyardError as error:
+            if error.code == HandlerTimeoutError.default_code and MONOTONIC() >= gives_up_at:
+                self._late_timeouts[command.key] = error.message
+                if len(self._late_timeouts) > LATE_TIMEOUTS_MAX:
+                    del self._late_timeouts[next(iter(self._late_timeouts))]
+            raise
 
     def _require_compensation(self, action: str) -> None:
         try:

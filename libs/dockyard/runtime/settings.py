@@ -247,6 +247,12 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="How long a handler without its own `timeout_seconds` may run. The default is below a saga step's"
         " timeout, so that the coordinator learns of the failure.",
     )
+    group_commit_timeout_seconds: float = Field(
+        default=1,
+        gt=0,
+        le=60,
+        description="How long the handlers of a group may take together before each of its calls runs again alone.",
+    )
     database_lock_timeout_seconds: float = Field(
         default=4,
         gt=0,

@@ -13,6 +13,7 @@ import msgspec
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
     DockyardError,
+    HandlerTimeoutError,
     InDoubtError,
     InvalidRequestError,
     PayloadTooLargeError,
@@ -48,8 +49,6 @@ TWO_PHASE_CALLS_MAX = 64
 # The fraction of a prepare's remaining time in which the participant may vote yes. The rest is left for the response. A
 # yes vote that arrives too late keeps its rows locked until the coordinator retries or aborts.
 VOTE_DEADLINE_FRACTION = 0.9
-# The code of a handler that missed its timeout. The saga counts that as a failure of the step, not as an outage.
-HANDLER_TIMEOUT_CODE = "handler-timeout"
 
 OPERATIONS_TO_PROTO = {operation: proto_value for proto_value, operation in OPERATIONS_FROM_PROTO.items()}
 MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.items()}
@@ -256,7 +255,7 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
     """
 
     def convert(outcome: CommandOutcome) -> CommandOutcome:
-        if isinstance(outcome, UnavailableError) and outcome.code == HANDLER_TIMEOUT_CODE:
+        if isinstance(outcome, UnavailableError) and outcome.code == HandlerTimeoutError.default_code:
             return InDoubtError(outcome.message, code=outcome.code)
         is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
         return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome

@@ -10,13 +10,25 @@ import pytest
 from sqlalchemy import Column, MetaData, Table, Text
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard import Action, Aggregate, RejectedError, RetryPolicy, Saga, SagaRun, Service, Topic, Transaction
+from dockyard import (
+    Action,
+    Aggregate,
+    RejectedError,
+    RetryPolicy,
+    Saga,
+    SagaRun,
+    Service,
+    ServiceSettings,
+    Topic,
+    Transaction,
+)
 from dockyard.db import Connection
 from dockyard.eventsourcing import RecordedEvent
 from dockyard.execution.barrier import Operation
 from dockyard.participant import ExternalCall
 from tests.conftest import DatabaseFactory
 from tests.integration.execution.bad_handlers import CATALOGUE, QUICK, SEED_SQL, abandoned, handle, tenant
+from tests.participant_commands import UNDO, make_command, send_batch, summarise
 from tests.running_service import RunningService, describe, run_service, together
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -190,8 +202,9 @@ def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
     @asynccontextmanager
     async def run(service: Service[Any]) -> AsyncIterator[RunningService]:
         url = await make_database("notes", seed_sql=SEED_SQL)
-        redis = {"redis_url": clean_redis, "redis_namespace": "notes"}
-        async with run_service(service, url, background_tasks=True, **redis) as running:
+        settings: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": "notes"}
+        settings["group_commit_timeout_seconds"] = ServiceSettings.model_fields["group_commit_timeout_seconds"].default
+        async with run_service(service, url, background_tasks=True, **settings) as running:
             yield running
 
     return run
@@ -252,6 +265,27 @@ async def test_a_timeout_is_logged_with_the_handler_and_where_it_waited(
     (fields,) = (vars(record) for record in caplog.records if record.message == "handler timed out")
     assert fields["handler"] == "write_note"
     assert "in never_returns" in fields["waiting_at"]
+
+
+async def test_a_timeout_that_the_coordinator_has_missed_is_reported_to_its_next_attempt(run_notes: Any) -> None:
+    service, calls = Service("notes"), []
+
+    @service.action(WRITE, timeout_seconds=2)
+    async def write(tx: Transaction, note: Note) -> Note:
+        return note
+
+    @write.compensate
+    async def erase(tx: Transaction, note: Note) -> None:
+        calls.append(note)
+        await asyncio.Event().wait()
+
+    undo = make_command(WRITE, Note("a"), "t1", UNDO, time_left_ms=1)
+    async with run_notes(service) as running, running.grpc("internal") as channel:
+        await running.execute(WRITE, "t1", Note("a"))
+        results = [(await send_batch(channel, undo))[0] for _ in range(2)]
+
+    assert [summarise(result) for result in results] == ["fault handler-timeout"] * 2
+    assert len(calls) == 1
 
 
 async def test_a_handler_that_hangs_in_every_call_leaves_connections_for_others(run_notes: Any) -> None:

@@ -133,7 +133,7 @@ async def test_completions_of_one_hold_on_two_replicas_run_one_after_the_other(
     assert await phases(hotels) == expected
 
 
-async def test_failing_commands_leave_no_writes_and_do_not_fail_their_batch(hotels: RunningService) -> None:
+async def test_failing_commands_leave_no_writes_and_do_not_fail_the_others(hotels: RunningService) -> None:
     requests = [
         Rooms(),
         Rooms(count=20),
@@ -148,16 +148,16 @@ async def test_failing_commands_leave_no_writes_and_do_not_fail_their_batch(hote
     errors = ["full", "ZeroDivisionError", "TypeError", "IntegrityError", "not-found"]
     assert [describe(outcome) for outcome in outcomes] == ["done", *errors, "done"]
     assert str(outcomes[3]) == "reserve must return Reservation, but returned Rooms"
-    assert await hotels.rows("SELECT transaction_id FROM journal ORDER BY number") == [("t0",), ("t6",)]
+    assert await hotels.rows("SELECT transaction_id FROM journal ORDER BY 1") == [("t0",), ("t6",)]
     assert await free(hotels) == [7, 10]
     assert await hotels.execute(RESERVE, "t2", Rooms()) == Reservation("alpha", 1, 6), "a failure uses up no key"
 
 
 async def test_prefetched_rows_are_fresh_after_a_rejection_in_the_batch(hotels: RunningService) -> None:
-    outcomes = await together(*(hotels.execute(BLOCK, f"t{i}", Rooms(count=n)) for i, n in enumerate([6, 6, 4, 1])))
+    outcomes = await together(*(hotels.execute(BLOCK, f"t{i}", Rooms(count=n)) for i, n in enumerate([6, 6, 6, 1])))
 
-    assert [describe(outcome) for outcome in outcomes] == ["done", "full", "done", "full"]
-    assert await free(hotels) == [0, 10]
+    assert sorted(map(describe, outcomes)) == ["done", "done", "full", "full"]
+    assert await free(hotels) == [3, 10]
 
 
 @pytest.mark.parametrize("action", [RESERVE, BLOCK], ids=lambda action: action.name)

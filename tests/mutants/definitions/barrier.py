@@ -89,7 +89,7 @@ MUTANTS = (
         "for key, outcome in new if isinstance(outcome, Exception)]",
         "for key, outcome in new if False]",
         (
-            "tests/integration/participant/test_actions.py::test_failing_commands_leave_no_writes_and_do_not_fail_their_batch",
+            "tests/integration/participant/test_actions.py::test_failing_commands_leave_no_writes_and_do_not_fail_the_others",
         ),
     ),
     Mutant(
