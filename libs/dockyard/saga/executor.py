@@ -154,7 +154,7 @@ class _SagaRunState:
     local_commit_tried: bool = False
 
 
-# The log writes that have failpoints. "entries" matches every batch, regardless of its entry types.
+# The log writes that have failpoints. "entries" matches every write, regardless of its entry types.
 DURABLE_WRITES = ("entries", "TakenOver", "PivotDecided", "UndoDecided", "Parked", "Ended")
 
 # The reasons for a fenced write: the process noticed that its lease had expired, or the log rejected the write.
@@ -529,7 +529,7 @@ class SagaExecutor:
         failpoint_names = [
             f"write:{entry.wire_name}" for entry in entries if not isinstance(entry, StepDone | UndoDone)
         ]
-        failpoint_names.append(f"call:{step.name}.{operation}")
+        failpoint_names += [f"call:{step.name}.{operation}", "write:entries"]
         for failpoint_name in failpoint_names:
             failpoint(f"saga.before-{failpoint_name}")
         if not await self._try_local_commit(run, step, operation, [*run.unsaved, *records]):
