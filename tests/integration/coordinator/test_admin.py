@@ -321,3 +321,13 @@ async def test_audit_log_has_rejected_actions_and_is_paged(trips: Trips, hotels:
         ["rejected: pivot-reached"],
     ]
     assert (await trips.get(f"/{trip_id}"))["actions"] == [*first["actions"], *second["actions"]]
+
+
+@pytest.mark.sweep
+async def test_a_local_step_that_hangs_does_not_prevent_a_forced_close(trips: Trips, hotels: FakeParticipant) -> None:
+    trip_id = await trips.park_compensating(hotels)
+    trips.pause("fail")
+
+    assert await trips.act("close", trip_id, force=True) == "closed-failed"
+
+    assert await trips.effects(trip_id) == ["award", "revoke 20"]
