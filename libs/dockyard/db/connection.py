@@ -26,7 +26,9 @@ NO_VALUES: Values = MappingProxyType({})
 LISTEN_PING_INTERVAL_SECONDS = 30.0
 # These are not planned, so they need no change of the planner settings.
 SAVEPOINT_COMMANDS = ("SAVEPOINT ", "RELEASE SAVEPOINT ", "ROLLBACK TO SAVEPOINT ")
-READ_ONLY_OPTIONS = {IS_QUERY: True}
+READ_ONLY_OPTIONS = {IS_QUERY: True, "stream_results": False}
+# The fetches of a streamed result cannot be observed, so `keep_alive` could collide with one. This replaces it.
+ALLOW_IDLE_STREAM = "SET LOCAL idle_in_transaction_session_timeout = '60s'"
 # Returns the previous value.
 DISABLE_STATEMENT_TIMEOUT = "SELECT current_setting('statement_timeout'), set_config('statement_timeout', '0', false)"
 
@@ -62,7 +64,7 @@ class Connection:
         self._transaction: AsyncTransaction | None = None
         self._savepoint: AsyncTransaction | None = None
         self._session: AsyncSession | None = None
-        self._is_listening = False
+        self._is_listening = self._is_streaming = self._is_interrupted = False
         self._is_planner_tuned: bool | None = False  # None if unknown.
         self._may_have_failed = False
         self._prepare_as = ""
@@ -126,13 +128,26 @@ class Connection:
 
         A frozen process sends none, so the server soon releases its locks.
         """
-        if _monotonic() - self._used_at < self.keep_alive_seconds or not self._is_in_use():
+        if _monotonic() - self._used_at < self.keep_alive_seconds or self._is_streaming or not self._is_in_use():
             return
         async with self._ping_lock:
             # A running statement makes this fail harmlessly. The handler meets any other error at its next statement.
             with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError, OSError):
                 await self._driver.execute("SELECT")
         self._used_at = _monotonic()
+
+    async def interrupt(self, task: "asyncio.Task[Any]", seconds_max: float) -> None:
+        """Cancel a task that uses the connection, wait briefly for it and its statement to end, and then terminate.
+
+        The server would otherwise finish the statement, and keep the transaction's locks until then.
+        """
+        self._is_interrupted = True
+        task.cancel()
+        with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError, OSError):
+            async with asyncio.timeout(seconds_max):
+                await asyncio.wait([task])
+                await self._driver.execute("SELECT")  # The driver first waits for its cancel request.
+        await self.terminate()
 
     async def terminate(self) -> None:
         """Close the connection at once. This rolls back its transaction, whichever task is still using it."""
@@ -276,7 +291,7 @@ class Connection:
             self._may_have_failed = True
             if is_pool_stale(error):
                 self._on_stale()
-            if is_connection_lost(error) or isinstance(error, asyncio.CancelledError):
+            if is_connection_lost(error) or (isinstance(error, asyncio.CancelledError) and not self._is_interrupted):
                 self._driver.terminate()
             raise
 
@@ -320,7 +335,11 @@ class Connection:
             connection.connection.dbapi_connection.run_async(lambda _: self._wait_for_ping())
         if self._session is not None and not self.handler_session.is_flushing:
             self.handler_session.require_flushed()
-            self.raw_statement_count += not context.execution_options.get(IS_QUERY)
+            # A common table expression may write.
+            self.raw_statement_count += not context.execution_options.get(IS_QUERY) or statement.startswith("WITH")
+        if context.execution_options.get("stream_results") and not self._is_streaming:
+            self._is_streaming = True
+            connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
         if self._is_planner_tuned is not False and not statement.startswith(SAVEPOINT_COMMANDS):
             self._is_planner_tuned = False
             connection.exec_driver_sql(fixed.RESTORE_PLANNER, execution_options=READ_ONLY_OPTIONS)

@@ -1,35 +1,74 @@
 """The ORM session that handlers get, which can also tell what one call of a group has changed. See ADR 60."""
 
 from collections.abc import Sequence
+from datetime import date, datetime, timedelta
 from functools import cache
 from typing import Any
 
-from sqlalchemy import ClauseElement, Select, event
-from sqlalchemy.ext.mutable import Mutable
-from sqlalchemy.orm import Mapper, ORMExecuteState, QueryableAttribute, Session, object_mapper
+from sqlalchemy import BigInteger, Boolean, Column, Date, DateTime, Integer, Select, SmallInteger, String, Text, event
+from sqlalchemy.orm import Mapper, ORMExecuteState, Session, attributes, object_mapper
 from sqlalchemy.sql.selectable import ForUpdateArg
 
 # An execution option that marks a statement as one that writes nothing.
 IS_QUERY = "dockyard_is_query"
-# Values that the database computes, or that can change without an assignment.
-UNSHAREABLE_VALUES = (ClauseElement, QueryableAttribute, Mutable)
+# By column type, the Python type whose values PostgreSQL returns unchanged. Others may be rounded or converted.
+EXACT_TYPES: dict[type, type] = {
+    **dict.fromkeys((SmallInteger, Integer, BigInteger), int),
+    **dict.fromkeys((String, Text), str),
+    Boolean: bool,
+    Date: date,
+    DateTime: datetime,
+}
+# A handler can change these in place, which the session does not notice.
+MUTABLE_TYPES = (dict, list, set, bytearray)
 
 
 class HandlerSession(Session):
     """A session in a transaction that it does not own. The calls of a group use it in turn, and share its flushes.
 
+    A call gets an object as an earlier call has left it only if the database would return the same values. Any other
+    object is stale: it is flushed and loaded again first.
+
     Attributes:
         is_shared: True if the session tracks the changes of each call.
         is_flushing: True during a flush.
         has_changes: True if the current call has added, changed or deleted an object.
-        needs_reload: True if the objects in memory may no longer show what a new session would read.
+        has_queried: True if the current call has run an ORM query, which may have returned any loaded object.
+        needs_reload: True if the next call needs a new session.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.is_shared = self.is_flushing = self.has_changes = self.needs_reload = False
+        self.is_shared = self.is_flushing = self.has_changes = self.has_queried = self.needs_reload = False
         # By the id of each object that earlier calls have left unflushed, its attributes at the end of the last call.
         self._unflushed: dict[int, dict[str, Any]] = {}
+        # The objects, by id, that are stale, and those that will be when the current call ends.
+        self._stale: dict[int, object] = {}
+        self._stale_after_call: dict[int, object] = {}
+
+    def begin_call(self) -> None:
+        """Start to track the next call of a group."""
+        self.is_shared, self.has_changes, self.has_queried = True, False, False
+
+    def end_call(self) -> None:
+        """Update `has_changes` and `needs_reload`, and hide what the call has left stale from the next one."""
+        self._note_changes()
+        if self.has_queried:
+            for instance in self.identity_map.values():
+                self._note_use(instance)
+        self._stale |= self._stale_after_call
+        self._stale_after_call = {}
+        self._expire_stale()
+
+    def get(self, *args: Any, **kwargs: Any) -> Any:
+        """Return an object by its primary key, with the values that a new session would read."""
+        instance = super().get(*args, **kwargs)
+        if id(instance) in self._stale:
+            self.flush()
+            instance = super().get(*args, **kwargs)
+        if self.is_shared and instance is not None:
+            self._note_use(instance)
+        return instance
 
     def commit(self) -> None:
         """Only flush. The framework commits, together with the call's result."""
@@ -48,23 +87,13 @@ class HandlerSession(Session):
     def flush(self, objects: Sequence[Any] | None = None) -> None:
         """Write the changes of the current call and of the earlier ones."""
         if self.is_shared:
-            self.note_changes()
+            self._note_changes()
         self._unflushed, self.is_flushing = {}, True
         try:
             super().flush(objects)
         finally:
             self.is_flushing = False
-
-    def note_changes(self) -> None:
-        """Update `has_changes` and `needs_reload` from the objects that have changed since the last check."""
-        if self.deleted:
-            self.has_changes = self.needs_reload = True
-        for instance in (*self.new, *self.dirty):
-            attributes = vars(instance)
-            if self._unflushed.get(id(instance)) != attributes:
-                self._unflushed[id(instance)] = dict(attributes)
-                self.has_changes = True
-                self.needs_reload = self.needs_reload or not _is_shareable(instance)
+        self._expire_stale()
 
     def require_flushed(self) -> None:
         """Raise `RuntimeError` if earlier calls have unflushed changes, which the caller would miss or discard."""
@@ -96,11 +125,35 @@ class HandlerSession(Session):
         self.require_flushed()
         super().expunge_all()
 
+    def _note_changes(self) -> None:
+        if self.deleted:
+            self.has_changes = self.needs_reload = True
+        for instance in (*self.new, *self.dirty):
+            values = vars(instance)
+            if self._unflushed.get(id(instance)) != values:
+                self._unflushed[id(instance)] = dict(values)
+                self.has_changes = True
+                self.needs_reload = self.needs_reload or not _is_self_contained(instance)
+                if _has_mutable_value(instance) or not _has_exact_changes(instance):
+                    self._stale_after_call[id(instance)] = instance
+
+    def _note_use(self, instance: object) -> None:
+        if _has_mutable_value(instance):
+            self._stale_after_call[id(instance)] = instance
+
+    def _expire_stale(self) -> None:
+        for key in self._stale.keys() - self._unflushed.keys():
+            instance = self._stale.pop(key)
+            if instance in self:
+                super().expire(instance)
+
 
 @event.listens_for(HandlerSession, "do_orm_execute")
 def _prepare_query(state: ORMExecuteState) -> None:
     """Mark ORM queries, and make a locking one overwrite loaded objects, which may have changed before the lock."""
     query = state.statement
+    if isinstance(state.session, HandlerSession):
+        state.session.has_queried = True
     if isinstance(query, Select):
         is_locking = any(isinstance(part, ForUpdateArg) for part in query.get_children())
         state.update_execution_options(**{IS_QUERY: state.is_orm_statement})
@@ -108,10 +161,39 @@ def _prepare_query(state: ORMExecuteState) -> None:
             state.update_execution_options(populate_existing=True)
 
 
-def _is_shareable(instance: object) -> bool:
-    """Return whether the next call can use a changed object as if it had read it from the database."""
-    has_unshareable_value = any(isinstance(value, UNSHAREABLE_VALUES) for value in vars(instance).values())
-    return not has_unshareable_value and not _has_relationships(object_mapper(instance))
+def _has_mutable_value(instance: object) -> bool:
+    return any(isinstance(value, MUTABLE_TYPES) for value in vars(instance).values())
+
+
+def _has_exact_changes(instance: object) -> bool:
+    """Return whether the database would return a changed object's attributes exactly as they are."""
+    mapper, values, state = object_mapper(instance), vars(instance), attributes.instance_state(instance)
+    changed = (values.keys() & mapper.columns.keys()) - (state.unmodified if state.persistent else set())
+    return not _has_derived_columns(mapper) and all(_is_exact(mapper.columns[key].type, values[key]) for key in changed)
+
+
+def _is_exact(column_type: object, value: object) -> bool:
+    if type(column_type) not in EXACT_TYPES:
+        return False
+    if isinstance(column_type, DateTime) and isinstance(value, datetime):
+        return value.utcoffset() == (timedelta(0) if column_type.timezone else None)
+    return value is None or type(value) is EXACT_TYPES[type(column_type)]
+
+
+def _is_self_contained(instance: object) -> bool:
+    """Return whether expiring a changed object is enough: it has no relationships and no attributes of its own."""
+    mapper = object_mapper(instance)
+    has_own_attributes = any(key not in mapper.attrs and not key.startswith("_sa_") for key in vars(instance))
+    return not has_own_attributes and not _has_relationships(mapper)
+
+
+@cache
+def _has_derived_columns(mapper: Mapper[Any]) -> bool:
+    """Return whether a flush changes other attributes of an object than those that were assigned."""
+    return mapper.version_id_col is not None or any(
+        not isinstance(column, Column) or column.onupdate is not None or column.server_onupdate is not None
+        for column in mapper.columns
+    )
 
 
 @cache

@@ -91,19 +91,19 @@ class _CallSequence:
         """Make one call of a group. Return its outcome, and whether the next call needs a new session."""
         unit, connection = self._unit, self._unit.connection
         session = connection.handler_session
-        session.is_shared, session.has_changes = True, False
+        session.begin_call()
         statements, deferred, callbacks = connection.raw_statement_count, unit.deferred_count, len(unit.callbacks)
         try:
             result = await self._watchdog.call(call)
         except DockyardError as error:
             if not _is_refusal(error):
                 raise
-            session.note_changes()
+            session.end_call()
             if session.has_changes or (connection.raw_statement_count, unit.deferred_count) != (statements, deferred):
                 raise GroupFailedError(f"{call.name} raised {error.code} after it had written") from error
             del unit.callbacks[callbacks:]
-            return error, False
-        session.note_changes()
+            return error, session.needs_reload
+        session.end_call()
         return result, session.needs_reload or connection.raw_statement_count != statements
 
     async def _load(self, part: slice) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import math
+import re
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ from sqlalchemy.exc import StatementError
 
 from dockyard.core.context import SHORT_LOCK_POOL_SIZE, ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import InDoubtError, LockTimeoutError
+from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError
 from dockyard.execution.watchdog import check_timeout
 from dockyard.runtime.batching import MONOTONIC, Batcher, LingerPolicy
 from dockyard.telemetry import metrics
@@ -26,7 +27,7 @@ R = TypeVar("R")
 TransactionBody = Callable[[UnitOfWork, Sequence[C]], Awaitable[Sequence[R]]]
 
 GROUP_SIZE_MAX = 128
-# How long a call may wait for its turn before it fails with `UnavailableError`.
+# How long a call may wait for its turn before it fails with a retryable error.
 QUEUE_SECONDS_MAX = 5.0
 
 log = get_logger(__name__)
@@ -54,6 +55,14 @@ class KeyedLocks:
         return nullcontext() if key is None else self._locks.setdefault(key, asyncio.Lock())
 
 
+@dataclass(slots=True, eq=False)
+class _Ticket(Generic[C]):
+    """A submitted call. While `is_queued`, it has had no effect and can be withdrawn."""
+
+    call: C
+    is_queued: bool = True
+
+
 @dataclass(frozen=True, slots=True)
 class _Finished(Generic[R]):
     """The end of a call. It is wrapped so that a queue does not act on an outcome that is an exception."""
@@ -62,13 +71,14 @@ class _Finished(Generic[R]):
     error: Exception | None = None
 
 
-def _create_waiting_slots(context: ServiceContext) -> asyncio.Semaphore:
-    return asyncio.Semaphore(_count_waiting_slots(context))
+class _MainPoolShares:
+    """The limits on the connections of the main pool that a service's handlers use. Other work gets the rest."""
 
-
-def _count_waiting_slots(context: ServiceContext) -> int:
-    """Return how many connections of the main pool handlers may use. The rest serve queries and background tasks."""
-    return max(1, context.settings.database_pool_size // 2)
+    def __init__(self, context: ServiceContext) -> None:
+        self.first_attempts_max = max(1, context.settings.database_pool_size // 2)
+        self.row_waiters_max = max(1, self.first_attempts_max - 1)
+        self.first_attempts = asyncio.Semaphore(self.first_attempts_max)
+        self.row_waiters = asyncio.Semaphore(self.row_waiters_max)
 
 
 class Executor(Generic[C, R]):
@@ -76,8 +86,8 @@ class Executor(Generic[C, R]):
 
     By default each call has a transaction of its own, and calls run concurrently. All executors of a service share a
     few connections that may wait for locks. While those are taken, a call uses one with a short lock timeout. If it
-    then meets a locked row, it is rolled back and queues for that row in memory. So the waiters for one row cannot take
-    the pool, and neither can one handler.
+    then meets a locked row, it is rolled back and queues for that row in memory, and for a connection that is kept for
+    such calls. So the waiters for one row cannot take the pool, and neither can one handler.
 
     Args:
         context: The running service.
@@ -103,21 +113,21 @@ class Executor(Generic[C, R]):
         self._name = name
         self._body = body
         self._keys = KeyedLocks()
-        self._waiting_slots = context.get(_create_waiting_slots)
+        self._shares = context.get(_MainPoolShares)
         self._row_waiter_count = 0
-        slot_count = _count_waiting_slots(context)
-        self._groups: Batcher[C, _Finished[R] | None] | None = None
+        self._tasks: set[asyncio.Task[_Finished[R]]] = set()
+        self._groups: Batcher[_Ticket[C], _Finished[R] | None] | None = None
         if group_commit:
             self._groups = Batcher(name, self._run_group, batch_size_max=GROUP_SIZE_MAX, linger=linger)
             context.on_drain(self._groups.drain)
-        self._singles: Batcher[C, _Finished[R]] = Batcher(
+        self._singles: Batcher[_Ticket[C], _Finished[R]] = Batcher(
             f"{name} (alone)" if group_commit else name,
             self._run_single,
             batch_size_max=1,
-            in_flight_max=slot_count + SHORT_LOCK_POOL_SIZE // 2,
+            in_flight_max=self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2,
             blocked_handler=self._run_row_waiter,
-            blocked_in_flight_max=max(1, slot_count // 2),
-            rank=rank,
+            blocked_in_flight_max=max(1, self._shares.row_waiters_max - 1),
+            rank=None if rank is None else lambda ticket: rank(ticket.call),
         )
         context.on_drain(self._singles.drain)
 
@@ -130,17 +140,25 @@ class Executor(Generic[C, R]):
             deadline_at: The monotonic time after which the call is not begun.
 
         Raises:
-            UnavailableError: If nothing was committed.
+            UnavailableError: If nothing was committed, for example because the call has waited too long for its turn.
             InDoubtError: If the connection was lost during the commit.
             Exception: Whatever the body raised. Nothing was committed.
         """
-        start_by = self._start_by(deadline_at)
-        async with self._keys.hold(key):
-            finished = None
-            if self._groups is not None:
-                finished = await self._groups.submit(call, deadline=start_by)
-                start_by = self._start_by(deadline_at)
-            finished = finished or await self._singles.submit(call, deadline=start_by)
+        ticket, wait_seconds = _Ticket(call), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
+        work = self._execute(ticket, key, min(deadline_at, MONOTONIC() + wait_seconds))
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        try:
+            await asyncio.wait([task], timeout=wait_seconds)
+            while not task.done() and not ticket.is_queued:
+                await asyncio.wait([task], timeout=wait_seconds)
+        finally:
+            if ticket.is_queued:
+                task.cancel()
+        if not task.done():
+            raise OverloadedError(f"{self._name} is busy, or waits for a locked row; retry", retry_after_seconds=1.0)
+        finished = task.result()
         if finished.error is not None:
             raise finished.error
         return finished.outcome  # type: ignore[return-value]  # None only with an error.
@@ -150,56 +168,77 @@ class Executor(Generic[C, R]):
         if self._groups is not None:
             self._groups.recheck_linger()
 
-    def _start_by(self, deadline_at: float) -> float:
-        return min(deadline_at, MONOTONIC() + QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds)
+    async def _execute(self, ticket: _Ticket[C], key: Hashable, start_by: float) -> _Finished[R]:
+        try:
+            async with self._keys.hold(key):
+                finished = None if self._groups is None else await self._groups.submit(ticket, deadline=start_by)
+                return finished or await self._singles.submit(ticket, deadline=start_by)
+        except DockyardError as error:
+            return _Finished(error=error)
 
-    async def _run_group(self, calls: Sequence[C]) -> Sequence[_Finished[R] | None]:
+    async def _run_group(self, tickets: Sequence[_Ticket[C]]) -> Sequence[_Finished[R] | None]:
         """Run calls in one transaction. If it certainly did not commit, return None for each."""
         settings, outcomes = self._context.settings, None
+        _set_queued(tickets, is_queued=False)
         try:
             async with self._context.unit(wait_for_locks=False) as unit:
                 unit.group_seconds_max = settings.group_commit_timeout_seconds + settings.breakpoint_seconds
-                outcomes = await self._body(unit, calls)
-        except Exception as error:  # The call that caused it fails again in its own transaction.
+                outcomes = await self._body(unit, [ticket.call for ticket in tickets])
+        except Exception as error:
             if outcomes is not None and isinstance(error, InDoubtError):
                 raise
+            # The call that caused the error fails again in its own transaction.
             metrics.GROUPS_FAILED.labels(self._name).inc()
-            extra = {"handler": self._name, "calls": len(calls), "error": type(error).__name__}
+            extra = {"handler": self._name, "calls": len(tickets), "error": type(error).__name__}
             log.info("group commit failed; running each call alone", extra=extra)
-            return [None] * len(calls)
+            _set_queued(tickets, is_queued=True)
+            return [None] * len(tickets)
         return [_Finished(outcome) for outcome in outcomes]
 
-    async def _run_single(self, calls: Sequence[C]) -> Sequence[_Finished[R] | LockTimeoutError]:
-        if not self._waiting_slots.locked() and not self._row_waiter_count:
-            async with self._waiting_slots:
-                return [await self._run(calls, wait_for_locks=True)]
-        finished = await self._run(calls, wait_for_locks=False)
-        return [_name_locked_row(finished.error) if isinstance(finished.error, LockTimeoutError) else finished]
+    async def _run_single(self, tickets: Sequence[_Ticket[C]]) -> Sequence[_Finished[R] | LockTimeoutError]:
+        _set_queued(tickets, is_queued=False)
+        if not self._shares.first_attempts.locked() and not self._row_waiter_count:
+            async with self._shares.first_attempts:
+                return [await self._run(tickets, wait_for_locks=True)]
+        finished = await self._run(tickets, wait_for_locks=False)
+        if not isinstance(finished.error, LockTimeoutError):
+            return [finished]
+        _set_queued(tickets, is_queued=True)
+        return [_name_locked_row(finished.error)]
 
-    async def _run_row_waiter(self, calls: Sequence[C]) -> Sequence[_Finished[R]]:
+    async def _run_row_waiter(self, tickets: Sequence[_Ticket[C]]) -> Sequence[_Finished[R]]:
+        _set_queued(tickets, is_queued=False)
         self._row_waiter_count += 1
         try:
-            async with self._waiting_slots:
-                return [await self._run(calls, wait_for_locks=True)]
+            async with self._shares.row_waiters:
+                return [await self._run(tickets, wait_for_locks=True)]
         finally:
             self._row_waiter_count -= 1
 
-    async def _run(self, calls: Sequence[C], *, wait_for_locks: bool) -> _Finished[R]:
+    async def _run(self, tickets: Sequence[_Ticket[C]], *, wait_for_locks: bool) -> _Finished[R]:
         try:
             async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
-                (outcome,) = await self._body(unit, calls)
+                (outcome,) = await self._body(unit, [ticket.call for ticket in tickets])
         except Exception as error:  # noqa: BLE001  # `submit` raises it.
             return _Finished(error=error)
         return _Finished(outcome)
 
 
-def _name_locked_row(error: LockTimeoutError) -> LockTimeoutError:
-    """Name the row of a lock error after the statement that failed, since PostgreSQL does not always report the row.
+def _set_queued(tickets: Sequence[_Ticket[Any]], *, is_queued: bool) -> None:
+    for ticket in tickets:
+        ticket.is_queued = is_queued
 
-    Of the calls that failed on the same statement with the same parameters, only one at a time waits in the database.
+
+def _name_locked_row(error: LockTimeoutError) -> LockTimeoutError:
+    """Name the row of a lock error after the failed statement's condition, since PostgreSQL does not always report it.
+
+    Of the calls that failed on the same condition with the same values, only one at a time waits in the database.
     """
     cause = error.__cause__
     if error.row or not isinstance(cause, StatementError):
         return error
-    digest = hashlib.sha256(repr((cause.statement, cause.params)).encode()).hexdigest()
+    condition, values = (cause.statement or "").rpartition("WHERE")[2], cause.params
+    if isinstance(values, tuple):
+        values = tuple(values[int(number) - 1 : int(number)] for number in re.findall(r"\$(\d+)", condition))
+    digest = hashlib.sha256(repr((condition, values)).encode()).hexdigest()
     return LockTimeoutError.for_row(f"row {digest[:12]}")

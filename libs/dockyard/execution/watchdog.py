@@ -128,12 +128,13 @@ class Watchdog:
         self._timed_out.set_result(HandlerTimeoutError(f"{self._name} did not finish within {seconds:g} s"))
 
     async def _abandon(self, task: "asyncio.Task[Any]") -> None:
-        task.cancel()
         # Its error is expected, so asyncio need not report it.
         task.add_done_callback(lambda _: task.cancelled() or task.exception())
-        await asyncio.wait([task], timeout=CLEAN_UP_SECONDS)
-        if self._connection is not None:
-            await self._connection.terminate()
+        if self._connection is None:
+            task.cancel()
+            await asyncio.wait([task], timeout=CLEAN_UP_SECONDS)
+        else:
+            await self._connection.interrupt(task, CLEAN_UP_SECONDS)
 
 
 async def run_handler(settings: ServiceSettings, connection: Connection | None, call: HandlerCall[R]) -> R:

@@ -71,8 +71,8 @@ class LocalStepRunner:
 
     async def _submit(self, work: _LocalWork) -> Any:
         call = work.call
-        # The calls of one executor differ at most in their saga's variant, so they share a prefetch function.
-        key = call.key, call.operation, call.decision, call.prefetch, call.group_commit
+        # One executor for each function, which the variants of a saga share.
+        key = call.handler, call.key, call.operation, call.decision, call.prefetch, call.group_commit
         if key not in self._executors:
             self._executors[key] = Executor(self._context, call.name or call.key, _run, group_commit=call.group_commit)
         return _to_result(await self._executors[key].submit(work, key=work.run.saga_id))

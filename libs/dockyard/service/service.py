@@ -178,6 +178,8 @@ class Service(Generic[S]):
     async def transaction(self) -> AsyncIterator[Transaction]:
         """Open a transaction that commits when the block ends. For a write that clients may retry, use `command`.
 
+        Unlike a handler's, it is ended if it stays idle for `DATABASE_IDLE_TRANSACTION_TIMEOUT_SECONDS`, 3 by default.
+
         Raises:
             UnavailableError: If nothing was committed.
             InDoubtError: If the connection was lost during the commit.
@@ -231,12 +233,14 @@ class Service(Generic[S]):
             action: The contract, whose `participant` is this service.
             labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
             timeout_seconds: How long each of the action's functions may run before it is cancelled and rolled back.
-                Defaults to the setting `HANDLER_TIMEOUT_SECONDS`, 4.5. Give the saga's step a longer timeout.
+                Defaults to the setting `HANDLER_TIMEOUT_SECONDS`, 4.5. One statement is also limited by
+                `DATABASE_STATEMENT_TIMEOUT_SECONDS`. Give the saga's step a longer timeout, or it retries meanwhile.
             group_commit: Let calls that arrive together run one after another in one transaction, which saves CPU and
                 lock waits on a hot row. The results are those of separate transactions. A group still shares
                 transaction-scoped state: `SET LOCAL`, temporary tables, `session.info`, and writes from `tx.defer`,
                 which come last. Constraints and triggers see several changes to a row as one. If anything goes wrong
-                in a group, or it takes a second, each of its calls runs a second time, alone.
+                in a group, or it takes a second, each of its calls runs a second time, alone. See also
+                `ActionHandler.prefetch`.
 
         Raises:
             TypeError: If the handler is not async, or has other parameters.

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from sqlalchemy import literal, select
 
 from dockyard import RejectedError, UnavailableError

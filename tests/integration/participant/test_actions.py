@@ -151,6 +151,7 @@ async def test_failing_commands_leave_no_writes_and_do_not_fail_the_others(hotel
     assert await hotels.rows("SELECT transaction_id FROM journal ORDER BY 1") == [("t0",), ("t6",)]
     assert await free(hotels) == [7, 10]
     assert await hotels.execute(RESERVE, "t2", Rooms()) == Reservation("alpha", 1, 6), "a failure uses up no key"
+    assert await hotels.execute(RESERVE, "t5", Rooms()) == Reservation("alpha", 1, 5), "nor does a refusal"
 
 
 async def test_prefetched_rows_are_fresh_after_a_rejection_in_the_batch(hotels: RunningService) -> None:

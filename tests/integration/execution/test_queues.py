@@ -1,0 +1,169 @@
+"""Tests of how calls share connections and wait for their turn, while other calls are slow, blocked or cancelled."""
+
+import asyncio
+from dataclasses import dataclass
+
+import pytest
+from sqlalchemy import text
+from sqlalchemy.exc import StatementError
+
+from dockyard import Saga, SagaRun, Service, Transaction
+from dockyard.db import Connection
+from dockyard.errors import LockTimeoutError
+from dockyard.execution import executor
+from tests.running_service import describe, rows, run_service, together
+from tests.slow_work import work_for
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+SET_FREE = text("UPDATE hotels SET free = :free WHERE name = :name")
+SLEEP = text("SELECT pg_sleep(600)")
+LONG = WAIT_TIMEOUT_SECONDS
+# With the default pool size.
+CALLS_PER_HANDLER = 6
+
+
+@dataclass(frozen=True)
+class Rooms:
+    hotel: str = "alpha"
+    free: int = 0
+
+
+class Gate:
+    """A handler that waits until the gate is opened."""
+
+    def __init__(self) -> None:
+        self.opened = asyncio.Event()
+        self._arrivals = asyncio.Semaphore(0)
+
+    async def wait(self, tx: Transaction, request: object) -> None:
+        self._arrivals.release()
+        await self.opened.wait()
+
+    async def until_reached(self, times: int) -> None:
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            for _ in range(times):
+                await self._arrivals.acquire()
+
+
+async def set_free(tx: Transaction, rooms: Rooms) -> None:
+    await tx.session.execute(SET_FREE, {"name": rooms.hotel, "free": rooms.free})
+
+
+async def test_slow_calls_do_not_keep_another_handler_from_waiting_for_a_row(hotels_url: str) -> None:
+    service, gate = Service("hotels"), Gate()
+    slow, update = service.command(timeout_seconds=LONG)(gate.wait), service.command()(set_free)
+
+    async with run_service(service, hotels_url) as hotels, asyncio.TaskGroup() as group:
+        for _ in range(CALLS_PER_HANDLER):
+            group.create_task(slow(Rooms()))
+        await gate.until_reached(CALLS_PER_HANDLER)
+        async with hotels.locking("SELECT FROM hotels FOR UPDATE"):
+            waiter = group.create_task(update(Rooms()))
+            await hotels.wait_for_lock_waiter()
+        await waiter
+        gate.opened.set()
+
+
+def test_updates_of_one_row_with_different_values_wait_together() -> None:
+    def name_row(*values: object) -> str:
+        error = LockTimeoutError("locked")
+        error.__cause__ = StatementError("", "UPDATE hotels SET free = $1 WHERE name = $2", values, None)
+        return executor._name_locked_row(error).row
+
+    assert name_row(1, "alpha") == name_row(2, "alpha") != name_row(1, "beta")
+
+
+async def test_a_call_fails_when_it_has_waited_too_long_for_its_turn(
+    hotels_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service, gate = Service("hotels"), Gate()
+    slow = service.command(timeout_seconds=LONG)(gate.wait)
+
+    async with run_service(service, hotels_url), asyncio.TaskGroup() as group:
+        for _ in range(CALLS_PER_HANDLER):
+            group.create_task(slow(Rooms()))
+        await gate.until_reached(CALLS_PER_HANDLER)
+        monkeypatch.setattr(executor, "QUEUE_SECONDS_MAX", 0.05)
+        outcomes = await together(slow(Rooms()))
+        gate.opened.set()
+
+    assert list(map(describe, outcomes)) == ["overloaded"]
+
+
+async def test_a_call_keeps_its_ordering_key_after_its_caller_is_cancelled(hotels_url: str) -> None:
+    service, gate = Service("hotels"), Gate()
+
+    @service.command(ordering_key=lambda rooms: rooms.hotel, timeout_seconds=LONG)
+    async def update(tx: Transaction, rooms: Rooms) -> None:
+        if rooms.free == 1:
+            await gate.wait(tx, rooms)
+        await set_free(tx, rooms)
+
+    async with run_service(service, hotels_url), asyncio.TaskGroup() as group:
+        first = group.create_task(update(Rooms(free=1)))
+        await gate.until_reached(1)
+        first.cancel()
+        group.create_task(update(Rooms(free=2)))
+        await update(Rooms("beta"))
+        await update(Rooms("beta"))
+        gate.opened.set()
+
+    assert await rows(hotels_url, "SELECT free FROM hotels WHERE name = 'alpha'") == [(2,)]
+
+
+async def test_sagas_whose_steps_have_the_same_name_do_not_share_a_queue(hotels_url: str) -> None:
+    service, gate = Service("hotels"), Gate()
+    stuck, healthy = Saga("stuck", input=Rooms), Saga("healthy", input=Rooms)
+    stuck.local(name="confirm", compensate=False, timeout_seconds=2 * LONG)(gate.wait)
+
+    @healthy.local(compensate=False)
+    async def confirm(tx: Transaction, run: SagaRun[Rooms]) -> None: ...
+
+    sagas = service.coordinator(stuck, healthy)
+
+    async def start(saga: Saga[Rooms]) -> str:
+        async with service.transaction() as tx:
+            sagas.start(tx, saga, saga_id := tx.new_id("stay"), Rooms())
+        return saga_id
+
+    async with run_service(service, hotels_url, background_tasks=True):
+        for _ in range(CALLS_PER_HANDLER):
+            await start(stuck)
+        await gate.until_reached(CALLS_PER_HANDLER)
+        status = await sagas.wait(await start(healthy), LONG)
+        gate.opened.set()
+
+    assert status.state == "completed"
+
+
+@pytest.mark.parametrize("uses_session", [True, False], ids=["session", "connection"])
+async def test_a_timeout_cancels_the_running_statement(hotels_url: str, uses_session: bool) -> None:
+    service = Service("hotels")
+
+    @service.command(timeout_seconds=0.5)
+    async def sleep_in_sql(tx: Transaction, rooms: Rooms) -> None:
+        await (tx.session.execute(SLEEP) if uses_session else tx.connection.execute(SLEEP))
+
+    async def has_ended() -> bool:
+        query = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'"
+        return not await rows(hotels_url, query)
+
+    async with run_service(service, hotels_url, database_statement_timeout_seconds=600):
+        assert list(map(describe, await together(sleep_in_sql(Rooms())))) == ["handler-timeout"]
+        await until(has_ended)
+
+
+async def test_keeping_a_transaction_alive_does_not_disturb_a_streamed_result(hotels_url: str) -> None:
+    service = Service("hotels")
+
+    @service.command(timeout_seconds=LONG)
+    async def read_all(tx: Transaction, rooms: Rooms) -> None:
+        result = await tx.session.stream(text("SELECT generate_series(1, 2000)"), execution_options={"yield_per": 5})
+        async for _ in result.partitions():
+            await work_for(0.001)
+
+    async with run_service(service, hotels_url, database_idle_transaction_timeout_seconds=600):
+        with pytest.MonkeyPatch.context() as patch:
+            # A ping after every millisecond would soon meet a fetch.
+            patch.setattr(Connection, "keep_alive_seconds", property(lambda _: 0.001, lambda *_: None), raising=False)
+            await read_all(Rooms())
