@@ -82,7 +82,7 @@ class SagaTarget:
 
     @property
     def waits_for(self) -> str:
-        """What the saga is waiting for, and since when."""
+        """A description of the saga's current wait, with its start time."""
         return describe_wait_since(self.saga.plan, self.stored.records)
 
     @property

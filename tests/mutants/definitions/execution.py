@@ -3,6 +3,7 @@
 from tests.mutants.mutant import Mutant
 
 ISOLATION = "tests/integration/execution/test_handler_isolation.py"
+QUEUES = "tests/integration/execution/test_queues.py"
 EQUIVALENCE = "tests/integration/execution/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
 
 MUTANTS = (
@@ -63,5 +64,19 @@ MUTANTS = (
         "if session.has_changes or (",
         "if (",
         (EQUIVALENCE,),
+    ),
+    Mutant(
+        "a streamed result is kept alive",
+        "libs/dockyard/db/connection.py",
+        " or self._is_streaming or ",
+        " or ",
+        (f"{QUEUES}::test_keeping_a_transaction_alive_does_not_disturb_a_streamed_result",),
+    ),
+    Mutant(
+        "a cancelled caller releases its ordering key",
+        "libs/dockyard/execution/executor.py",
+        "            if ticket.is_queued:\n",
+        "            if True:\n",
+        (f"{QUEUES}::test_a_call_keeps_its_ordering_key_after_its_caller_is_cancelled",),
     ),
 )
