@@ -190,9 +190,10 @@ def _is_self_contained(instance: object) -> bool:
 @cache
 def _has_derived_columns(mapper: Mapper[Any]) -> bool:
     """Return whether a flush changes other attributes of an object than those that were assigned."""
+    columns: list[object] = list(mapper.columns)  # Those of a `column_property` are SQL expressions.
     return mapper.version_id_col is not None or any(
         not isinstance(column, Column) or column.onupdate is not None or column.server_onupdate is not None
-        for column in mapper.columns
+        for column in columns
     )
 
 

@@ -40,7 +40,7 @@ MUTANTS = (
     Mutant(
         "one handler can take every connection",
         "libs/dockyard/execution/executor.py",
-        "slot_count + SHORT_LOCK_POOL_SIZE // 2",
+        "self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2",
         "100",
         (f"{ISOLATION}::test_a_handler_that_hangs_in_every_call_leaves_connections_for_others",),
     ),
