@@ -229,4 +229,4 @@ async def test_handler_error_that_postgres_cannot_store_does_not_block_other_eve
     async with system.running():
         await system.publish(("poison", TripConfirmed(number=1)), ("healthy", TripConfirmed(number=2)))
         await system.wait_for(1)
-        assert "poison" in await query(system.hotels, "SELECT subject FROM deferred_messages")
+        await until(lambda: query(system.hotels, "SELECT 1 FROM deferred_messages WHERE subject = 'poison'"))
