@@ -8,7 +8,6 @@ from sqlalchemy import text
 from sqlalchemy.exc import StatementError
 
 from dockyard import Saga, SagaRun, Service, Transaction
-from dockyard.db import Connection
 from dockyard.errors import LockTimeoutError
 from dockyard.execution import executor
 from tests.running_service import describe, rows, run_service, together
@@ -154,16 +153,17 @@ async def test_a_timeout_cancels_the_running_statement(hotels_url: str, uses_ses
 
 
 async def test_keeping_a_transaction_alive_does_not_disturb_a_streamed_result(hotels_url: str) -> None:
+    """An empty statement could collide with a fetch, so none is sent, and the transaction may be idle for longer."""
     service = Service("hotels")
 
     @service.command(timeout_seconds=LONG)
     async def read_all(tx: Transaction, rooms: Rooms) -> None:
-        result = await tx.session.stream(text("SELECT generate_series(1, 2000)"), execution_options={"yield_per": 5})
-        async for _ in result.partitions():
-            await work_for(0.001)
+        backend = await tx.session.scalar(text("SELECT pg_backend_pid()"))
+        result = await tx.session.stream(text("SELECT generate_series(1, 200)"))
+        await work_for(service.settings.database_idle_transaction_timeout_seconds + 0.5)
+        last_query = await rows(hotels_url, "SELECT query FROM pg_stat_activity WHERE pid = $1", backend)
+        assert last_query == [("SELECT generate_series(1, 200)",)]
+        assert len(await result.all()) == 200
 
-    async with run_service(service, hotels_url, database_idle_transaction_timeout_seconds=600):
-        with pytest.MonkeyPatch.context() as patch:
-            # A ping after every millisecond would soon meet a fetch.
-            patch.setattr(Connection, "keep_alive_seconds", property(lambda _: 0.001, lambda *_: None), raising=False)
-            await read_all(Rooms())
+    async with run_service(service, hotels_url):
+        await read_all(Rooms())
