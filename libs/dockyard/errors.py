@@ -15,6 +15,7 @@
     │   ├── OverloadedError              Too much work is queued. Retry after `retry_after_seconds`.
     │   │   └── RateLimitedError         The client is over its rate limit. Retry after `retry_after_seconds`.
     │   ├── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
+    │   ├── UnknownContractError         This replica's release does not know the request. Retry after the rollout.
     │   └── HandlerTimeoutError          The handler was too slow, and was rolled back. Retry a few times.
     └── InDoubtError                     The outcome is unknown. Query it, or retry with the same idempotency key.
 
@@ -47,6 +48,7 @@ __all__ = [
     "TransactionExpiredError",
     "UnauthenticatedError",
     "UnavailableError",
+    "UnknownContractError",
 ]
 
 _NO_DETAILS: Mapping[str, str] = MappingProxyType({})
@@ -216,6 +218,16 @@ class LockTimeoutError(UnavailableError):
     def row(self) -> str:
         """The name of the database row whose lock timed out, or an empty string if the row is unknown."""
         return self.details.get("row", "")
+
+
+# How long work that fails with `UnknownContractError` waits for another release before its failures count.
+ROLLOUT_WAIT_SECONDS = 600.0
+
+
+class UnknownContractError(UnavailableError):
+    """An error for an action, handler, event type or value that this replica's release lacks. Another may have it."""
+
+    default_code = "unknown-contract"
 
 
 class HandlerTimeoutError(UnavailableError):

@@ -1,18 +1,19 @@
-"""Serialisation of requests, results and events, which may be protobuf messages or Python data classes."""
+"""Serialisation of requests, results, saga inputs, events and snapshots. A value arrives unchanged, or is refused."""
 
-import dataclasses
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from datetime import datetime
 from functools import cache
 from types import NoneType
-from typing import Any, Generic, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Generic, TypeVar
 
 import msgspec
 import pydantic
 from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
 
-from dockyard.errors import InvalidRequestError, PayloadTooLargeError
+from dockyard.errors import InvalidRequestError, PayloadTooLargeError, UnknownContractError
+from dockyard.payload_types import check_payload_type, field_values, is_model
 
 T = TypeVar("T")
 
@@ -21,12 +22,19 @@ PAYLOAD_BYTES_MAX = 256 * 1024
 # The limit for one value in the saga log. It is higher because a protobuf message grows when it is converted to JSON.
 SAGA_VALUE_BYTES_MAX = 1024 * 1024
 ERROR_TEXT_LENGTH_MAX = 1000
+# The protobuf messages whose JSON keys are not the names of their fields.
+FREE_FORM_MESSAGES = {f"google.protobuf.{name}" for name in ("Any", "Struct", "Value", "ListValue")}
+
+
+class _MismatchError(InvalidRequestError):
+    """An error for data that is well-formed, but does not fit its type."""
 
 
 class Codec(Generic[T]):
     """A converter between values of one type and their bytes or JSON forms.
 
-    Protobuf messages use their binary encoding, and all other types use JSON.
+    Protobuf messages use their binary encoding, and all other types use JSON. Each value is decoded again as soon as it
+    is encoded, and refused if it has changed. Decoding ignores the fields that only another release knows.
 
     Args:
         payload_type: A protobuf message, Pydantic model, dataclass or msgspec struct, or None for an empty payload.
@@ -35,26 +43,26 @@ class Codec(Generic[T]):
         name: The full name of a protobuf message, or the name of the class.
 
     Raises:
-        TypeError: If the type is not supported.
+        TypeError: If the type is not supported, or has a field whose values would change.
     """
 
     def __init__(self, payload_type: type[T] | None) -> None:
         self.type: Any = payload_type or NoneType
         self._is_protobuf = issubclass(self.type, Message)
         self._is_pydantic = issubclass(self.type, pydantic.BaseModel)
-        is_plain = issubclass(self.type, msgspec.Struct | NoneType) or dataclasses.is_dataclass(self.type)
-        if not (self._is_protobuf or self._is_pydantic or is_plain):
-            raise TypeError(f"{self.type.__name__} must be a Pydantic model, a dataclass or a protobuf message")
+        if self.type is not NoneType:
+            check_payload_type(self.type)
         self.name: str = self.type.DESCRIPTOR.full_name if issubclass(self.type, Message) else self.type.__name__
 
     def encode(self, value: T) -> bytes:
-        """Return the bytes of a value. Raises `TypeError` if the value has another type."""
-        checked = self._check(value)
-        if self._is_protobuf:
-            return bytes(checked.SerializeToString(deterministic=True))
-        if self._is_pydantic:
-            return str(checked.model_dump_json(by_alias=True)).encode()
-        return b"" if checked is None else msgspec.json.encode(checked)
+        """Return the bytes of a value. Raises `TypeError` if it has another type, or if `decode` would change it."""
+        self.check_type(value)
+        with self._refusing():
+            data = self._dump(value)
+            changed = find_change(value, self.decode(data), self.name)
+        if changed:
+            raise TypeError(f"{self.name} cannot be sent or stored: {changed}")
+        return data
 
     def decode(self, data: bytes) -> T:
         """Parse the result of `encode`. Raises `InvalidRequestError` if the data is not valid for the type."""
@@ -62,36 +70,58 @@ class Codec(Generic[T]):
             if self._is_protobuf:
                 value: T = self.type.FromString(data)
             elif self._is_pydantic:
-                value = self.type.model_validate_json(data)
+                value = _parse_model(self.type, data)
             else:
-                value = msgspec.json.decode(data or b"null", type=self.type)
+                value = msgspec.json.decode(data or b"null", type=self.type, dec_hook=decode_nested)
         return value
 
+    def receive(self, data: bytes) -> T:
+        """Parse what another release may have encoded, for example with an enum value that this one lacks.
+
+        Raises:
+            UnknownContractError: If the data is well-formed, but does not fit this release's type.
+            InvalidRequestError: If the data is malformed.
+        """
+        try:
+            return self.decode(data)
+        except _MismatchError as error:
+            raise UnknownContractError(f"{error.message}; another release may have written it") from error
+
     def to_json(self, value: T) -> Any:
-        """Convert a value to dicts, lists, strings and numbers. Raises `TypeError` if the value has another type."""
-        checked = self._check(value)
-        if self._is_protobuf:
-            return json_format.MessageToDict(checked, preserving_proto_field_name=True)
-        if self._is_pydantic:
-            return checked.model_dump(mode="json", by_alias=True)
-        return msgspec.to_builtins(checked, str_keys=True)
+        """Convert a value to dicts, lists, strings and numbers. Raises `TypeError` as `encode` does."""
+        data = self.encode(value)
+        with self._refusing():
+            if isinstance(value, Message):
+                return json_format.MessageToDict(value, preserving_proto_field_name=True)
+            return msgspec.json.decode(data or b"null")
 
     def from_json(self, data: Any) -> T:
         """Parse the result of `to_json`. Raises `InvalidRequestError` if the data is not valid for the type."""
+        if not self._is_protobuf:
+            return self.decode(msgspec.json.encode(data))
         with self._reporting_invalid_data():
-            if self._is_protobuf:
-                value: T = json_format.ParseDict(data, self.type(), ignore_unknown_fields=True)
-            elif self._is_pydantic:
-                # Through JSON, because a strict model accepts a string for a date only there.
-                value = self.type.model_validate_json(msgspec.json.encode(data))
-            else:
-                value = msgspec.convert(data, self.type, str_keys=True)
+            value: T = json_format.ParseDict(_known_fields(data, self.type.DESCRIPTOR), self.type())
         return value
 
-    def _check(self, value: T) -> Any:
+    def check_type(self, value: T) -> None:
+        """Raise `TypeError` if a value has another type."""
         if not isinstance(value, self.type):
             raise TypeError(f"expected {self.name}, got {type(value).__name__}")
-        return value
+
+    def _dump(self, value: Any) -> bytes:
+        if self._is_protobuf:
+            return bytes(value.SerializeToString(deterministic=True))
+        if self._is_pydantic:
+            # Pydantic's warnings quote the value, and what they warn of is refused anyway.
+            return str(value.model_dump_json(by_alias=True, round_trip=True, warnings=False)).encode()
+        return b"" if value is None else msgspec.json.encode(value, enc_hook=encode_nested)
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # Serializers and validators may raise anything.
+            raise TypeError(f"{self.name} cannot be sent or stored: {error}") from error
 
     @contextmanager
     def _reporting_invalid_data(self) -> Iterator[None]:
@@ -101,9 +131,80 @@ class Codec(Generic[T]):
             # Pydantic's own message quotes the input, which may be sensitive.
             fields = {".".join(map(str, item["loc"])): item["msg"] for item in error.errors()}
             summary = "; ".join(f"{path}: {problem}" for path, problem in fields.items())
-            raise InvalidRequestError(f"invalid {self.name}: {summary}", fields=fields) from None
-        except (DecodeError, json_format.ParseError, msgspec.DecodeError) as error:
+            error_type = InvalidRequestError if error.errors()[0]["type"] == "json_invalid" else _MismatchError
+            raise error_type(f"invalid {self.name}: {summary}", fields=fields) from None
+        except (json_format.ParseError, msgspec.ValidationError) as error:
+            raise _MismatchError(f"invalid {self.name}: {error}") from error
+        except (DecodeError, msgspec.DecodeError) as error:
             raise InvalidRequestError(f"invalid {self.name}: {error}") from error
+
+
+def _parse_model(model: Any, data: bytes) -> Any:
+    """Parse a Pydantic model, and ignore unknown fields even if the model forbids them in its API."""
+    try:
+        return model.model_validate_json(data)
+    except pydantic.ValidationError as error:
+        if all(item["type"] not in {"extra_forbidden", "unexpected_keyword_argument"} for item in error.errors()):
+            raise
+    return model.model_validate_json(data, extra="ignore")
+
+
+def _known_fields(data: Any, message: Any) -> Any:
+    """Remove the fields that a protobuf descriptor lacks. `ignore_unknown_fields` would also drop new enum values."""
+    if message is None or message.full_name in FREE_FORM_MESSAGES:
+        return data
+    if isinstance(data, list):
+        return [_known_fields(item, message) for item in data]
+    if not isinstance(data, dict):
+        return data
+    if message.GetOptions().map_entry:
+        return {key: _known_fields(item, message.fields_by_name["value"].message_type) for key, item in data.items()}
+    fields = {key: message.fields_by_name.get(key) or message.fields_by_camelcase_name.get(key) for key in data}
+    return {key: _known_fields(data[key], field.message_type) for key, field in fields.items() if field}
+
+
+def encode_nested(value: object) -> Any:
+    """Convert a Pydantic model or protobuf message inside a value that msgspec encodes."""
+    value_type: type = type(value)
+    return codec_for(value_type).to_json(value)
+
+
+def decode_nested(cls: type, data: Any) -> Any:
+    """Parse the result of `encode_nested`."""
+    return data if cls is object else codec_for(cls).from_json(data)
+
+
+def find_change(sent: Any, received: Any, path: str) -> str:
+    """Describe the first place at which two values differ, or return "". The text has no values, which may be secret.
+
+    A sequence may change between list and tuple, and a datetime's time zone becomes its offset.
+    """
+    if sent == received or (sent != sent and received != received):  # noqa: PLR0124  # NaN is not equal to itself.
+        return ""
+    if isinstance(sent, datetime) and isinstance(received, datetime) and sent.isoformat() == received.isoformat():
+        return ""  # In the hour that repeats when summer time ends, Python finds them unequal.
+    parts = _parts_getter(sent, received)
+    if parts is None:
+        if type(sent) is type(received):
+            return f"{path} would arrive with another value; check its validators and serializers"
+        remedy = "give the field a type that JSON can tell apart, and use no subclass, infinity or NaN"
+        return f"{path} is {type(sent).__name__}, but would arrive as {type(received).__name__}; {remedy}"
+    before, after = parts(sent), parts(received)
+    if before.keys() != after.keys():
+        return f"{path} would arrive with other keys or items; annotate their types"
+    changes = (find_change(item, after[key], f"{path}.{key}") for key, item in before.items())
+    return next(filter(None, changes), "")
+
+
+def _parts_getter(sent: Any, received: Any) -> Callable[[Any], Mapping[Any, Any]] | None:
+    """Return the function that lists the parts of both values, if they are containers of one kind."""
+    if type(sent) is type(received) and is_model(type(sent)):
+        return field_values
+    if isinstance(sent, Mapping) and isinstance(received, Mapping):
+        return dict
+    if isinstance(sent, list | tuple) and isinstance(received, list | tuple):
+        return lambda items: dict(enumerate(items))
+    return None
 
 
 @cache
@@ -139,14 +240,6 @@ def to_safe_text(value: object, length_max: int = ERROR_TEXT_LENGTH_MAX) -> str:
     return text if len(text) <= length_max else text[: length_max - 3] + "..."
 
 
-def contains_set(annotation: Any, parents: tuple[Any, ...] = ()) -> bool:
-    """Return whether a type is a set, or has one among its fields or type arguments at any depth."""
-    base, children = get_origin(annotation) or annotation, list(get_args(annotation))
-    if isinstance(base, type) and base not in parents:
-        if issubclass(base, Set):
-            return True
-        if issubclass(base, pydantic.BaseModel):
-            children += [field.annotation for field in base.model_fields.values()]
-        elif dataclasses.is_dataclass(base) or issubclass(base, msgspec.Struct):
-            children += get_type_hints(base).values()
-    return any(contains_set(child, (*parents, base)) for child in children)
+def contains_nul(value: Any) -> bool:
+    """Return whether a string in a JSON value has the character U+0000, which PostgreSQL cannot store."""
+    return rb"\u0000" in msgspec.json.encode(value).replace(rb"\\", b"")

@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC
 
-import msgspec
 from opentelemetry import trace
 from sqlalchemy import select
 
@@ -81,7 +80,7 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     await catalogue().ensure_loaded([line.sku for line in request.lines])
     order_id = service.context.ids.new(ORDER_ID_PREFIX)
     new = NewOrder(order_id, request, card_encryptor().encrypt(card_token, order_id))
-    result = await _admit_and_store(new, key, fingerprint=msgspec.json.encode((request, card_token)))
+    result = await _admit_and_store(new, key, fingerprint=(request, card_token))
     return await _wait_for_outcome(result, lambda order: order.is_decided or not wait_seconds, deadline)
 
 
@@ -96,7 +95,7 @@ def _check_coordination(coordination: str) -> None:
         raise InvalidRequestError("two-phase checkouts are not allowed here", code="twophase-not-allowed")
 
 
-async def _admit_and_store(new: NewOrder, key: str, fingerprint: bytes) -> CallResult[OrderVersion]:
+async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> CallResult[OrderVersion]:
     """Store an order under an admission slot. A duplicate, failed or cancelled request frees the slot at once."""
     holds_slot = False
     await service.admission.acquire(new.order_id)

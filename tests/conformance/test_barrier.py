@@ -6,8 +6,10 @@ from typing import Protocol
 
 import pytest
 import pytest_asyncio
+from msgspec.structs import replace
 from sqlalchemy import text
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.database import Database
 from dockyard.execution.barrier import (
     AlreadyCompensatedVerdict,
@@ -21,6 +23,7 @@ from dockyard.execution.barrier import (
     KeyReusedVerdict,
     Operation,
 )
+from dockyard.execution.fingerprints import Fingerprint
 from dockyard.execution.postgres_barrier import PostgresBarrier
 from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
@@ -83,7 +86,7 @@ def barrier(request: pytest.FixtureRequest) -> AutocommitBarrier:
 
 
 async def claim_one(barrier: AutocommitBarrier, key: BarrierKey, fingerprint: bytes = b"request") -> BarrierVerdict:
-    (claim,) = await barrier.claim([BarrierClaimRequest(key, fingerprint)])
+    (claim,) = await barrier.claim([BarrierClaimRequest(key, Fingerprint(fingerprint))])
     return claim
 
 
@@ -99,7 +102,7 @@ async def test_claim_without_a_result_is_in_progress(barrier: AutocommitBarrier)
 
 
 async def test_result_can_be_stored_with_the_claim(barrier: AutocommitBarrier) -> None:
-    await barrier.claim([BarrierClaimRequest(DO, b"request", b"ord_1")])
+    await barrier.claim([BarrierClaimRequest(DO, Fingerprint(b"request"), b"ord_1")])
     assert await claim_one(barrier, DO) == DuplicateVerdict(b"ord_1")
 
 
@@ -124,6 +127,14 @@ async def test_undo_of_an_in_progress_do_is_in_progress(barrier: AutocommitBarri
     assert await claim_one(barrier, UNDO) == InProgressVerdict()
 
 
+async def test_saga_step_is_identified_by_its_key_and_call(barrier: AutocommitBarrier) -> None:
+    first = BarrierClaimRequest(DO, Fingerprint(b"a"), b"done", action="debit", coordinator="sales", is_saga_step=True)
+    await barrier.claim([first])
+    assert await barrier.claim([replace(first, fingerprint=Fingerprint(b"b"))]) == [DuplicateVerdict(b"done")]
+    for change in ({"action": "credit"}, {"mode": ExecutionMode.RESERVE}, {"coordinator": "refunds"}):
+        assert await barrier.claim([replace(first, **change)]) == [KeyReusedVerdict()]
+
+
 async def test_empty_compensation_suspends_its_action(barrier: AutocommitBarrier) -> None:
     assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
     assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()
@@ -137,7 +148,7 @@ async def test_batch_returns_one_claim_per_request_in_order(barrier: AutocommitB
     await claim_one(barrier, DO)
     await barrier.store_results([(DO, b"charged")])
     keys = [BarrierKey("z", "charge", Operation.DO), DO, BarrierKey("a", "charge", Operation.UNDO)]
-    assert await barrier.claim([BarrierClaimRequest(key, b"request") for key in keys]) == [
+    assert await barrier.claim([BarrierClaimRequest(key, Fingerprint(b"request")) for key in keys]) == [
         FirstAttemptVerdict(),
         DuplicateVerdict(b"charged"),
         EmptyCompensationVerdict(),
@@ -146,7 +157,7 @@ async def test_batch_returns_one_claim_per_request_in_order(barrier: AutocommitB
 
 async def test_a_do_and_its_undo_never_share_a_batch(barrier: AutocommitBarrier) -> None:
     with pytest.raises(AssertionError, match="share a batch"):
-        await barrier.claim([BarrierClaimRequest(DO, b""), BarrierClaimRequest(UNDO, b"")])
+        await barrier.claim([BarrierClaimRequest(DO, Fingerprint(b"")), BarrierClaimRequest(UNDO, Fingerprint(b""))])
 
 
 async def test_concurrent_duplicate_waits_and_replays_the_result(
@@ -158,7 +169,7 @@ async def test_concurrent_duplicate_waits_and_replays_the_result(
     """
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
         barrier = PostgresBarrier(connection)
-        assert await barrier.claim([BarrierClaimRequest(DO, b"request")]) == [FirstAttemptVerdict()]
+        assert await barrier.claim([BarrierClaimRequest(DO, Fingerprint(b"request"))]) == [FirstAttemptVerdict()]
         second = group.create_task(claim_one(postgres, DO))
         await until(postgres.has_lock_waiter)
         await barrier.store_results([(DO, b"charged")])
@@ -167,7 +178,7 @@ async def test_concurrent_duplicate_waits_and_replays_the_result(
 
 async def test_do_concurrent_with_its_undo_is_suspended(postgres: AutocommitPostgresBarrier) -> None:
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
-        assert await PostgresBarrier(connection).claim([BarrierClaimRequest(UNDO, b"request")]) == [
+        assert await PostgresBarrier(connection).claim([BarrierClaimRequest(UNDO, Fingerprint(b"request"))]) == [
             EmptyCompensationVerdict()
         ]
         do = group.create_task(claim_one(postgres, DO))
@@ -198,7 +209,7 @@ async def test_rolled_back_claim_leaves_no_record(postgres: AutocommitPostgresBa
 
 async def claim_then_fail(postgres: AutocommitPostgresBarrier) -> None:
     async with postgres.database.transaction() as connection:
-        await PostgresBarrier(connection).claim([BarrierClaimRequest(DO, b"request")])
+        await PostgresBarrier(connection).claim([BarrierClaimRequest(DO, Fingerprint(b"request"))])
         raise ZeroDivisionError
 
 

@@ -29,7 +29,9 @@ class MemoryBarrier:
     def _claim(self, request: BarrierClaimRequest) -> BarrierVerdict:
         action_key = do_key(request.key)
         own_before, do_before = self._rows.get(request.key), self._rows.get(action_key)
-        self._rows.setdefault(request.key, BarrierRow(request.fingerprint, request.result, request.key.operation))
+        row = BarrierRow(request.fingerprint.stored, request.result, request.key.operation)
+        row = replace(row, mode=request.mode, action=request.action, coordinator=request.coordinator)
+        self._rows.setdefault(request.key, row)
         if request.key.operation is Operation.UNDO:
             self._rows.setdefault(action_key, BarrierRow(b"", None, Operation.UNDO))
         return evaluate_claim(request, own_before is None, do_before is None, own_before, do_before)

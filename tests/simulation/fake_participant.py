@@ -66,7 +66,7 @@ class FakeParticipant:
 
     async def _deliver(self, context: CommandContext) -> Any:
         key = BarrierKey(context.saga_id, context.step, Operation(context.operation))
-        (claim,) = await self._barrier.claim([BarrierClaimRequest(key, b"")])
+        (claim,) = await self._barrier.claim([BarrierClaimRequest(key)])
         match claim:
             case DuplicateVerdict(result=stored):
                 return _decode_result(stored)

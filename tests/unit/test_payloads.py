@@ -1,16 +1,25 @@
 """Tests that every supported payload type survives both encodings, and that bad data gives a typed error."""
 
+import math
+import threading
+from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import date
-from typing import Any
+from datetime import date, datetime
+from decimal import Decimal
+from pathlib import Path
+from typing import Annotated, Any, cast
+from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import msgspec
+import pydantic
 import pytest
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.type_pb2 import Field
 from pydantic import BaseModel, ConfigDict
 
-from dockyard.errors import InvalidRequestError
+from dockyard.errors import InvalidRequestError, UnknownContractError
+from dockyard.http import RequestBody
 from dockyard.payloads import Codec
 
 
@@ -30,8 +39,14 @@ class Struct(msgspec.Struct):
     ids: tuple[str, ...]
 
 
+class Route(BaseModel):
+    stops: frozenset[str]
+    detour: "Route | None" = None
+
+
 DAY = date(2026, 1, 31)
-VALUES = [Model(day=DAY, nights=2), Data(DAY, {1: 2.5}), Struct(("a",)), Field(number=3, packed=True), None]
+ROUTE = Route(stops=frozenset("ab"), detour=Route(stops=frozenset()))
+VALUES = [ROUTE, Model(day=DAY, nights=2), Data(DAY, {1: 2.5}), Struct(("a",)), Field(number=3, packed=True), None]
 
 
 @pytest.mark.parametrize("value", VALUES, ids=lambda value: type(value).__name__)
@@ -58,3 +73,134 @@ def test_wrong_types_are_rejected() -> None:
         Codec(int)
     with pytest.raises(TypeError, match="expected Model, got NoneType"):
         Codec[Any](Model).encode(None)
+
+
+class Renamed(BaseModel):
+    quantity: int = pydantic.Field(default=1, serialization_alias="qty")
+
+
+class Login(BaseModel):
+    password: pydantic.SecretStr | None
+
+
+@dataclass
+class Account:
+    logins: list[Login]
+
+
+@dataclass
+class Either:
+    value: Data | Account
+
+
+@dataclass
+class Located:
+    path: dict[str, Path]
+
+
+class Closed(msgspec.Struct, forbid_unknown_fields=True):
+    count: int
+
+
+def model(annotation: Any, default: Any = ..., **config: Any) -> type[BaseModel]:
+    return pydantic.create_model("Sample", __config__=cast(ConfigDict, config), value=(annotation, default))
+
+
+@pytest.mark.parametrize(
+    ("payload_type", "field"),
+    [
+        (Renamed, "Renamed.quantity"),
+        (model(dict[str, list[Renamed]]), "Renamed.quantity"),
+        (model(int, pydantic.Field(default=0, validation_alias="other")), "Sample.value"),
+        (model(int, pydantic.Field(default=0, exclude=True)), "Sample.value"),
+        (model(Callable[[], None]), "Sample.value"),
+        (model(threading.Thread, arbitrary_types_allowed=True), "Sample.value"),
+        (Account, "Login.password"),
+        (Either, "Either.value"),
+        (Located, "Located.path"),
+        (Closed, "Closed.count"),
+    ],
+)
+def test_type_that_would_change_its_values_is_refused_with_the_field(payload_type: type, field: str) -> None:
+    with pytest.raises(TypeError, match=f"the field {field} "):
+        Codec(payload_type)
+
+
+class Longer(Model):
+    guests: int
+
+
+@dataclass
+class Loose:
+    value: Any
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        model(float | None)(value=math.inf),
+        model(float)(value=math.nan),
+        model(Model)(value=Longer(day=DAY, nights=1, guests=2)),
+        model(Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)])(value=1),
+        model(str | date)(value=DAY),
+        model(bytes)(value=b"\xff"),
+        model(str).model_construct(value="\ud800"),
+        Loose(Decimal("0.1")),
+        Loose({1: "one"}),
+        Loose(math.inf),
+    ],
+    ids=repr,
+)
+def test_value_that_would_change_is_refused(value: Any) -> None:
+    for encode in (Codec(type(value)).encode, Codec(type(value)).to_json):
+        with pytest.raises(TypeError, match="cannot be sent or stored"):
+            encode(value)
+
+
+def test_refusal_names_the_place_but_not_the_value() -> None:
+    with pytest.raises(TypeError, match=r"Loose\.value\.pins\.1 is UUID, but would arrive as str") as raised:
+        Codec(Loose).encode(Loose({"pins": [1, UUID(int=0xC0FFEE)]}))
+    assert "c0ffee" not in str(raised.value)
+
+
+class Priced(RequestBody):
+    price: int
+    pin: Annotated[pydantic.SecretStr, pydantic.PlainSerializer(pydantic.SecretStr.get_secret_value)]
+
+    @pydantic.computed_field  # type: ignore[prop-decorator]
+    @property
+    def with_tax(self) -> int:
+        return self.price * 2
+
+
+@dataclass
+class Mixed:
+    priced: Priced
+    field: Field
+    at: datetime
+
+
+def test_computed_fields_own_serializers_and_mixed_libraries_are_accepted() -> None:
+    repeated_hour = datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
+    value = Mixed(Priced(price=7, pin=pydantic.SecretStr("1234")), Field(number=3), repeated_hour)
+    arrived = Codec(Mixed).decode(Codec(Mixed).encode(value))
+    assert (arrived.priced, arrived.field, arrived.at.isoformat()) == (value.priced, value.field, value.at.isoformat())
+
+
+def test_unknown_fields_are_ignored_even_if_the_model_forbids_them() -> None:
+    assert Codec(Priced).decode(b'{"price": 7, "pin": "1", "note": "new"}').price == 7
+    new_field = {"number": 3, "note": "new", "options": [{"name": "a", "note": "new"}]}
+    assert Codec(Field).from_json(new_field) == Field(number=3, options=[{"name": "a"}])
+
+
+def test_unknown_enum_value_of_a_protobuf_message_does_not_become_the_default() -> None:
+    with pytest.raises(InvalidRequestError, match="TYPE_NEW"):
+        Codec(Field).from_json({"kind": "TYPE_NEW"})
+
+
+@pytest.mark.parametrize("payload_type", [Model, Data])
+def test_data_of_another_release_can_wait_but_malformed_data_cannot(payload_type: type) -> None:
+    with pytest.raises(UnknownContractError):
+        Codec(payload_type).receive(b'{"day": "tomorrow"}')
+    with pytest.raises(InvalidRequestError):
+        Codec(payload_type).receive(b"{")

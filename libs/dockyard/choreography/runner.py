@@ -14,6 +14,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import DockyardError, InvalidRequestError, RejectedError, StartupError, TransactionExpiredError
 from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation
+from dockyard.execution.fingerprints import Fingerprint
 from dockyard.execution.results import from_outcome, known_result, record_outcomes, to_stored
 from dockyard.grpc.validation import validate_message
 from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
@@ -111,7 +112,7 @@ class RuleRunner:
         if not isinstance(rule, ActionRule):
             return RejectedError(error.message, code=error.code)
         unit, key = received.tx.unit, BarrierKey(received.tx.id, rule.action.name, Operation.DO)
-        fingerprint = command.claim_request.fingerprint if command else b""
+        fingerprint = command.claim_request.fingerprint if command else Fingerprint()
         claim = BarrierClaimRequest(key, fingerprint, action=rule.action.name, coordinator=self._coordinator)
         barrier = unit.context.safeguards.barrier(unit.connection)
         (verdict,) = await barrier.claim([claim])
@@ -136,7 +137,7 @@ class RuleRunner:
                 cause, data, traceparent = deferred[key]
                 rule = self._rules[cause]
                 tx = Transaction(unit, key.transaction_id, key.step, traceparent=traceparent)
-                _publish_outcome(rule, tx, rule.topic.codec(rule.on).decode(data), outcome)
+                _publish_outcome(rule, tx, rule.topic.codec(rule.on).receive(data), outcome)
 
 
 def _trigger_name(topic: Topic, event_type: type) -> str:

@@ -70,7 +70,7 @@ class Aggregate:
         cls, *, events: Iterable[type] = (), name: str = "", snapshot_every: int = 0, snapshot_version: int = 1
     ) -> None:
         codec = EventCodec(events)
-        snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version, codec.versions) if snapshot_every else None
+        snapshots = SnapshotCodec(cls, snapshot_every, snapshot_version, codec) if snapshot_every else None
         cls._definition = AggregateDefinition(name or cls.__name__, codec, snapshots)
         cls._mutable_defaults = _find_mutable_defaults(cls)
 

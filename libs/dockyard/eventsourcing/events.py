@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from dockyard.errors import InvalidRequestError
-from dockyard.payloads import Codec
+from dockyard.payloads import Codec, contains_nul
 
 E = TypeVar("E")
 
@@ -84,6 +84,11 @@ class EventCodec:
         return event_class in self._by_class
 
     @property
+    def classes(self) -> list[type]:
+        """The event classes."""
+        return list(self._by_class)
+
+    @property
     def versions(self) -> Mapping[str, int]:
         """The current schema version of each event, by stored name."""
         return {name: schema.version for name, (schema, _) in self._by_name.items()}
@@ -92,15 +97,14 @@ class EventCodec:
         """Return an event's schema and its JSON payload.
 
         Raises:
-            TypeError: If a value does not match its annotation. Storing it would make the aggregate unreadable.
+            TypeError: If a value would change, or could not be read, after it is stored.
+            InvalidRequestError: If a string has a NUL character, which PostgreSQL cannot store.
         """
         schema, codec = self._by_class[type(domain_event)]
-        payload = msgspec.json.encode(codec.to_json(domain_event))
-        try:
-            codec.from_json(msgspec.json.decode(payload))
-        except InvalidRequestError as error:
-            raise TypeError(f"the event could not be read after it is stored: {error.message}") from error
-        return schema, payload
+        data = codec.to_json(domain_event)
+        if contains_nul(data):
+            raise InvalidRequestError(f"the event {schema.name} must not contain a NUL character")
+        return schema, msgspec.json.encode(data)
 
     def decode(self, name: str, version: int, payload: str) -> Any:
         """Deserialise a stored event, after converting it from `version` to the current schema.

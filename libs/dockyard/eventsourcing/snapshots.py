@@ -8,7 +8,9 @@ from typing import Any, ClassVar, get_origin, get_type_hints
 import msgspec
 
 from dockyard.errors import InvalidRequestError
-from dockyard.payloads import Codec
+from dockyard.eventsourcing.events import EventCodec
+from dockyard.payload_types import walk_fields
+from dockyard.payloads import decode_nested, encode_nested, find_change
 
 # The attributes of `Aggregate` itself, which are not part of a snapshot.
 BASE_ATTRIBUTES = frozenset(
@@ -21,15 +23,22 @@ SNAPSHOT_ERRORS = (TypeError, ValueError, msgspec.MsgspecError, InvalidRequestEr
 class SnapshotCodec:
     """A serialiser for the annotated attributes of one aggregate class, which is due after every `every` events."""
 
-    def __init__(self, cls: type, every: int, version: int, event_versions: Mapping[str, int]) -> None:
+    def __init__(self, cls: type, every: int, version: int, events: EventCodec) -> None:
         self.every = every
         self._cls = cls
-        self._versions = (version, sorted(event_versions.items()))
+        self._version = version
+        self._events = events
 
     @cached_property
     def schema(self) -> str:
-        """A digest of the annotations and of the snapshot and event versions. Only snapshots with it are used."""
-        shape = (self._versions, sorted((name, str(hint)) for name, hint in self._types.items()))
+        """A digest of the versions, annotations and nested fields. Only snapshots with it are used.
+
+        A replica that ignores a new field of an event therefore never supplies the state for one that knows the field.
+        """
+        types = [*self._types.values(), *self._events.classes]
+        fields = {(field.owner.__name__, field.name) for hint in types for field in walk_fields(hint)}
+        annotations = sorted((name, str(hint)) for name, hint in self._types.items())
+        shape = (self._version, sorted(self._events.versions.items()), annotations, sorted(fields))
         return hashlib.sha256(repr(shape).encode()).hexdigest()[:16]
 
     def check(self, aggregate: object) -> None:
@@ -40,17 +49,15 @@ class SnapshotCodec:
     def encode(self, aggregate: object) -> str:
         """Return the attributes that `apply` has set, as JSON. Raises `ValueError` if `decode` would change them."""
         state = {name: value for name, value in vars(aggregate).items() if name in self._types}
-        encoded = msgspec.json.encode(state, enc_hook=lambda value: Codec(type(value)).to_json(value)).decode()
-        if changed := [name for name, value in self.decode(encoded).items() if value != state[name]]:
+        encoded = msgspec.json.encode(state, enc_hook=encode_nested).decode()
+        if changed := [name for name, value in self.decode(encoded).items() if find_change(state[name], value, name)]:
             raise ValueError(f"JSON does not preserve {', '.join(changed)} of {self._cls.__name__}")
         return encoded
 
     def decode(self, state: str) -> dict[str, Any]:
         """Return the attributes in the result of `encode`."""
         return {
-            name: msgspec.json.decode(
-                raw, type=self._types[name], dec_hook=lambda cls, data: Codec(cls).from_json(data)
-            )
+            name: msgspec.json.decode(raw, type=self._types[name], dec_hook=decode_nested)
             for name, raw in msgspec.json.decode(state, type=dict[str, msgspec.Raw]).items()
         }
 

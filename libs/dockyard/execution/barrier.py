@@ -11,7 +11,6 @@ Rows of transactions that ended long ago are purged. No new action starts for a 
 for it relies on the service's own records. See docs/patterns.md and docs/guarantees.md.
 """
 
-import hashlib
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Protocol
@@ -19,6 +18,7 @@ from typing import Protocol
 import msgspec
 
 from dockyard.core.execution_mode import ExecutionMode
+from dockyard.execution.fingerprints import Fingerprint
 from dockyard.validation import KEYWORD, TRANSACTION_ID
 
 # Separates the idempotency records of sagas' local steps from those of the service's own actions and commands.
@@ -46,19 +46,21 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
 
     Attributes:
         key: The key to claim.
-        fingerprint: A hash of the payload. It distinguishes a duplicate from a different request with the same key.
+        fingerprint: Distinguishes a duplicate from a different request with the same key.
         result: The encoded result, if it is known in advance. It is then stored with the claim.
         mode: The execution mode, stored for the audit trail.
         action: The name of the action, or empty for a client's idempotency key.
         coordinator: The service that must report the transaction as ended before the record is purged.
+        is_saga_step: True if the key alone identifies the request, so that a retry may have another fingerprint.
     """
 
     key: BarrierKey
-    fingerprint: bytes
+    fingerprint: Fingerprint = Fingerprint()
     result: bytes | None = None
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
     action: str = ""
     coordinator: str = ""
+    is_saga_step: bool = False
 
 
 class FirstAttemptVerdict(msgspec.Struct, frozen=True):
@@ -124,16 +126,22 @@ class BarrierRow(msgspec.Struct, frozen=True):
     """The stored idempotency record of one command: a row of the `barrier` table.
 
     Attributes:
-        fingerprint: The hash of the payload that claimed the key.
+        fingerprint: The stored fingerprint of the request that claimed the key.
         result: The encoded result, or None if none is stored yet.
         inserted_by: The operation that created the row. `UNDO` on an action's row means that the action is blocked.
         may_be_purged: True if other rows of the same transaction may have been purged.
+        mode: The execution mode of the request that claimed the key.
+        action: The action of that request.
+        coordinator: The coordinator of that request.
     """
 
     fingerprint: bytes
     result: bytes | None
     inserted_by: Operation
     may_be_purged: bool = False
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
+    action: str = ""
+    coordinator: str = ""
 
 
 class IdempotencyBarrier(Protocol):
@@ -159,17 +167,19 @@ class IdempotencyBarrier(Protocol):
         ...
 
 
-def build_claim_request(
-    key: BarrierKey, payload: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> BarrierClaimRequest:
-    """Build the request that records a command's idempotency key, with the SHA-256 hash of its payload.
-
-    Raises:
-        InvalidRequestError: If the transaction id or the step is malformed.
-    """
+def check_key(key: BarrierKey) -> BarrierKey:
+    """Return the key. Raises `InvalidRequestError` if its transaction id or step is malformed."""
     TRANSACTION_ID.check("transaction_id", key.transaction_id)
     KEYWORD.check("step", key.step)
-    return BarrierClaimRequest(key, hashlib.sha256(payload).digest(), mode=mode)
+    return key
+
+
+def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:
+    """Return whether a request repeats the one that has claimed its key, and does not reuse the key for another."""
+    if request.key.operation is not Operation.DO:  # A participant ends a hold without knowing all about its request.
+        return request.fingerprint.matches(row.fingerprint)
+    is_same_call = (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
+    return is_same_call and (request.is_saga_step or request.fingerprint.matches(row.fingerprint))
 
 
 def do_key(key: BarrierKey) -> BarrierKey:
@@ -189,7 +199,7 @@ def evaluate_claim(
     """Classify a command, for example as new, duplicate or already compensated, from its idempotency records.
 
     Args:
-        request: The command's key and payload hash, which are compared with the stored rows.
+        request: The command's key and fingerprint, which are compared with the stored rows.
         inserted: True if this database transaction inserted the request's row.
         do_inserted: For a compensation, true if this database transaction inserted the row of its action.
         own_row: The request's row, if it already existed.
@@ -214,7 +224,7 @@ def _evaluate_do(
     if own_row.inserted_by is Operation.UNDO:
         # Below the purge watermark, this row may have replaced the purged row of an action that did run.
         return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()
-    if own_row.fingerprint != request.fingerprint:
+    if not is_retry(request, own_row):
         return KeyReusedVerdict()
     return InProgressVerdict() if own_row.result is None else DuplicateVerdict(own_row.result)
 
@@ -230,7 +240,7 @@ def _evaluate_undo(
 ) -> BarrierVerdict:
     if not inserted:
         assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
-        if own_row.fingerprint != request.fingerprint:
+        if not is_retry(request, own_row):
             return KeyReusedVerdict()
         if own_row.result is not None:
             return DuplicateVerdict(own_row.result)

@@ -8,6 +8,7 @@ from typing import Any
 
 from sqlalchemy import text
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
@@ -20,7 +21,11 @@ from dockyard.execution.barrier import (
     check_batch,
     do_key,
     evaluate_claim,
+    is_retry,
 )
+from dockyard.telemetry.logs import get_logger
+
+log = get_logger(__name__)
 
 
 def may_be_purged_sql(transaction_id: str) -> str:
@@ -54,7 +59,8 @@ INSERT_CLAIMS = text(
 # Loads the rows that the insert skipped because they already existed.
 SELECT_EXISTING = text(
     f"""
-    SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {may_be_purged_sql("transaction_id")}
+    SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {may_be_purged_sql("transaction_id")},
+           mode, action, coordinator
       FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS requested (transaction_id, step, operation)
            USING (transaction_id, step, operation)
     """  # noqa: S608  # Only constants are interpolated.
@@ -98,7 +104,7 @@ class PostgresBarrier:
         check_batch(requests)
         new_rows = [(request, request.key.operation) for request in requests]
         new_rows += [
-            (BarrierClaimRequest(do_key(request.key), b""), Operation.UNDO)
+            (BarrierClaimRequest(do_key(request.key)), Operation.UNDO)
             for request in requests
             if request.key.operation is Operation.UNDO
         ]
@@ -108,6 +114,9 @@ class PostgresBarrier:
             raise UnavailableError(
                 "the idempotency record of this command is being purged; retry", code="database-busy"
             )
+        for request in requests:
+            if request.key in existing:
+                log_changed_request(request, existing[request.key])
         return [
             evaluate_claim(
                 request,
@@ -146,18 +155,28 @@ class PostgresBarrier:
         if not keys:
             return {}
         rows = await self._connection.execute(SELECT_EXISTING, _key_columns(keys))
-        return {
-            BarrierKey(transaction_id, step, Operation(operation)): BarrierRow(
-                fingerprint, result, Operation(inserted_by), may_be_purged
-            )
-            for transaction_id, step, operation, fingerprint, result, inserted_by, may_be_purged in rows
-        }
+        return {BarrierKey(row[0], row[1], Operation(row[2])): to_barrier_row(row[3:]) for row in rows}
+
+
+def to_barrier_row(columns: Sequence[Any]) -> BarrierRow:
+    """Convert columns that are in the order of the fields of `BarrierRow`."""
+    fingerprint, result, inserted_by, may_be_purged, mode, action, coordinator = columns
+    return BarrierRow(
+        fingerprint, result, Operation(inserted_by), may_be_purged, ExecutionMode(mode), action, coordinator
+    )
+
+
+def log_changed_request(request: BarrierClaimRequest, row: BarrierRow) -> None:
+    """Log the retry of a saga's step if its request differs from the first attempt's."""
+    if is_retry(request, row) and not request.fingerprint.matches(row.fingerprint):
+        extra = {"transaction_id": request.key.transaction_id, "step": request.key.step, "action": request.action}
+        log.warning("the retry of a step has a different request; the first attempt's request applies", extra=extra)
 
 
 def _columns(rows: Sequence[tuple[BarrierClaimRequest, Operation]]) -> dict[str, list[Any]]:
     return {
         **_key_columns([request.key for request, _ in rows]),
-        "fingerprints": [request.fingerprint for request, _ in rows],
+        "fingerprints": [request.fingerprint.stored for request, _ in rows],
         "results": [request.result for request, _ in rows],
         "inserted_by": [operation.value for _, operation in rows],
         "modes": [request.mode.value for request, _ in rows],

@@ -14,6 +14,8 @@ from dockyard.errors import (
     InvalidRequestError,
     RejectedError,
     TransactionExpiredError,
+    UnknownContractError,
+    get_retry_after,
 )
 from dockyard.execution.barrier import (
     AlreadyCompensatedVerdict,
@@ -128,12 +130,10 @@ def encode_result(name: str, result: T, codec: Codec[T]) -> StoredResult:
     """Encode what the handler `name` has returned. Raises `TypeError` if a retry could not be given that result."""
     if not isinstance(result, codec.type):
         raise TypeError(f"{name} must return {codec.name}, but returned {type(result).__name__}")
-    payload = codec.encode(result)
     try:
-        codec.decode(check_size(payload, "it"))
-    except InvalidRequestError as error:
-        raise TypeError(f"the result of {name} cannot be stored: {error.message}") from None
-    return StoredResult(payload)
+        return StoredResult(check_size(codec.encode(result), "it"))
+    except (TypeError, InvalidRequestError) as error:
+        raise TypeError(f"the result of {name} cannot be stored: {error}") from None
 
 
 def to_stored(rejection: DockyardError) -> StoredResult:
@@ -153,7 +153,7 @@ def from_outcome(outcome: Outcome, codec: Codec[Any]) -> Any:
         return outcome
     if outcome.code:
         return to_rejection(outcome)
-    return None if outcome.payload is None else codec.decode(outcome.payload)
+    return None if outcome.payload is None else codec.receive(outcome.payload)
 
 
 def to_result(outcome: Outcome, codec: Codec[T]) -> T | None:
@@ -164,11 +164,19 @@ def to_result(outcome: Outcome, codec: Codec[T]) -> T | None:
     """
     try:
         value: T | Exception | None = from_outcome(outcome, codec)
-    except InvalidRequestError as error:
-        raise InDoubtError(f"the stored result is not a valid {codec.name}", code="invalid-result") from error
+    except (InvalidRequestError, UnknownContractError) as error:
+        raise unreadable_result_error(error) from error
     if isinstance(value, Exception):
         raise value
     return value
+
+
+def unreadable_result_error(cause: DockyardError) -> InDoubtError:
+    """Return the error for a command that has taken effect, but whose result this replica cannot decode."""
+    message = f"the result does not match its contract: {cause.message}"
+    if isinstance(cause, UnknownContractError):
+        return InDoubtError(message, code=cause.code, retry_after_seconds=get_retry_after(cause))
+    return InDoubtError(message, code="invalid-result")
 
 
 def key_reused_error() -> IdempotencyKeyReusedError:

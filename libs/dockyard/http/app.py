@@ -1,5 +1,6 @@
 """The FastAPI application that every service shares: tracing, metrics, problem details and idempotency keys."""
 
+import hashlib
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -37,6 +38,7 @@ from dockyard.runtime.request_context import (
     BACKGROUND_CONTEXT,
     PRIORITY_HEADER,
     REQUEST_CONTEXT_EXTENSION,
+    ClientKey,
     Priority,
     RequestContext,
     parse_priority,
@@ -296,6 +298,7 @@ def _method_label(scope: Scope) -> str:
 
 # Async, because FastAPI runs a synchronous dependency in a thread.
 async def idempotency_key(
+    request: Request,
     key: Annotated[
         str,
         Header(
@@ -312,7 +315,13 @@ async def idempotency_key(
 
     A missing or invalid key results in 400. See draft-ietf-httpapi-idempotency-key-header.
     """
-    return key
+    media_type = request.headers.get("Content-Type", "application/json").partition(";")[0]
+    if not media_type.endswith("json"):  # A form has been consumed, and an upload should not be buffered.
+        return key
+    target = ascii((request.method, request.scope["path"], request.scope["query_string"])).encode()
+    client_key = ClientKey(key)
+    client_key.http_digest, client_key.first_uses = hashlib.sha256(target + await request.body()).digest(), {}
+    return client_key
 
 
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]

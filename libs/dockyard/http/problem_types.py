@@ -222,6 +222,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),
     "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", DO_NOT_RETRY),
     "unavailable": ProblemType("A dependency is temporarily unavailable.", RETRY),
+    "unknown-contract": ProblemType("This replica's release does not know an action, an event or a value.", RETRY),
     "version-conflict": ProblemType("A concurrent request changed the same aggregate.", RETRY),
 }
 

@@ -6,11 +6,17 @@ Retries run in the background, so a failing message does not block its consumer 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
+from dockyard.errors import (
+    ROLLOUT_WAIT_SECONDS,
+    HandlerTimeoutError,
+    InDoubtError,
+    UnavailableError,
+    UnknownContractError,
+)
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.tracing import process_spans
@@ -43,8 +49,9 @@ log = get_logger(__name__)
 class RetryState:
     """The in-memory backoff state of a failed message: attempts so far and the time of the next retry."""
 
-    attempts: int
-    retry_at: float
+    attempts: int = 0
+    retry_at: float = 0.0
+    has_awaited_rollout: bool = False
 
 
 class RedeliveryWorker:
@@ -56,6 +63,7 @@ class RedeliveryWorker:
 
     Transient errors (`UnavailableError`, `InDoubtError`) are retried indefinitely. After `FAILURES_MAX` timeouts of the
     handler or other errors, the message becomes a dead letter, which blocks later messages with the same subject.
+    A message that this release does not know is first left to other replicas for `ROLLOUT_WAIT_SECONDS`.
     """
 
     def __init__(
@@ -123,11 +131,18 @@ class RedeliveryWorker:
         return len(row_ids)
 
     async def _retry_one(self, row_id: int, lock_timeout_ms: int) -> None:
-        attempts = self._retries[row_id].attempts if row_id in self._retries else 0
+        retry = self._retries.get(row_id, RetryState())
         try:
             if await self._redeliver([row_id], lock_timeout_ms):
                 self._retries.pop(row_id, None)
                 return
+        except UnknownContractError as error:
+            if not retry.has_awaited_rollout:
+                extra = {"group": self._group, "message_id": row_id, "error": error.message}
+                log.warning("redelivery leaves a message to a replica of another release", extra=extra)
+                self._retries[row_id] = RetryState(0, self._clock.monotonic() + ROLLOUT_WAIT_SECONDS, True)
+                return
+            await self._record_failure(row_id, error)
         except HandlerTimeoutError as error:
             await self._record_failure(row_id, error)
         except (UnavailableError, InDoubtError) as error:
@@ -135,8 +150,10 @@ class RedeliveryWorker:
             log.info("redelivery hit a transient error; the message will be retried", extra=extra)
         except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
             await self._record_failure(row_id, error)
-        delay_seconds = min(RETRY_DELAY_SECONDS * 2 ** min(attempts, 10), RETRY_DELAY_SECONDS_MAX)
-        self._retries[row_id] = RetryState(attempts + 1, self._clock.monotonic() + delay_seconds)
+        delay_seconds = min(RETRY_DELAY_SECONDS * 2 ** min(retry.attempts, 10), RETRY_DELAY_SECONDS_MAX)
+        self._retries[row_id] = replace(
+            retry, attempts=retry.attempts + 1, retry_at=self._clock.monotonic() + delay_seconds
+        )
 
     async def _redeliver(self, row_ids: Sequence[int], lock_timeout_ms: int) -> bool:
         """Take messages from the retry queue and run the handler on them; return False if another replica took all."""

@@ -42,7 +42,7 @@ SELECT_BLOCKED_SUBJECTS = text(
 SELECT_DUE = text(
     """
     SELECT message_id FROM deferred_messages AS one
-     WHERE consumer_group = :consumer_group AND NOT parked AND message_id <> ALL(:later)
+     WHERE consumer_group = :consumer_group AND NOT parked AND message_id NOT IN (SELECT unnest(:later))
        AND NOT EXISTS (SELECT FROM deferred_messages AS before
                         WHERE (before.consumer_group, before.subject) = (one.consumer_group, one.subject)
                           AND before.message_id < one.message_id)

@@ -9,6 +9,7 @@ from typing import Any
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
+from dockyard.errors import UnknownContractError
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import HandlerCall, check_timeout, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
@@ -60,7 +61,7 @@ class Subscription:
         """Return whether the event needs a database transaction. Never raises, which would stop the consumer."""
         codec = self._codecs.get(delivery.type)
         try:
-            return codec is not None and (self._when is None or self._when(codec.decode(delivery.data)))
+            return codec is not None and (self._when is None or self._when(codec.receive(delivery.data)))
         except Exception:  # noqa: BLE001  # `handle` raises the error again, and the event becomes a dead letter.
             return True
 
@@ -69,11 +70,12 @@ class Subscription:
 
         Raises:
             InvalidRequestError: If an event is malformed.
+            UnknownContractError: If an event does not fit this release's type.
         """
         batch = []
         for delivery in deliveries:
             if (codec := self._codecs.get(delivery.type)) is not None:
-                event = codec.decode(delivery.data)
+                event = codec.receive(delivery.data)
                 if self._when is None or self._when(event):
                     tx = Transaction(unit, delivery.subject, traceparent=delivery.traceparent)
                     batch.append(ReceivedEvent(tx, event, delivery))
@@ -118,13 +120,24 @@ class EventDispatcher:
     def __init__(self, context: ServiceContext, subscriptions: Sequence[Subscription]) -> None:
         self._context = context
         self._subscriptions = subscriptions
+        topic = subscriptions[0].topic
+        # The consumer's own marker for purged events has no type.
+        self._known_types = {"", *(topic.codec(event_type).name for event_type in topic.events)}
 
     def accepts(self, delivery: DeliveredEvent) -> bool:
-        """Return whether any subscription wants the event."""
+        """Return whether any subscription wants the event, or one of a newer release might."""
+        if delivery.type not in self._known_types:
+            return True
         return any(subscription.accepts(delivery) for subscription in self._subscriptions)
 
     async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         """Run the subscriptions in the consumer's transaction, in the order of their declaration for each event."""
+        for delivery in deliveries:
+            if delivery.type not in self._known_types:
+                raise UnknownContractError(
+                    f"topic {delivery.topic} has no event type {delivery.type} in this release;"
+                    " deploy a release that lists it in the topic's `events`"
+                )
         unit = UnitOfWork(self._context, connection)
         for batch in split_by_key(deliveries):
             for subscription in self._subscriptions:

@@ -25,7 +25,8 @@ class Topic:
         name: Lower-case letters, digits, ``.``, ``_`` and ``-``, starting with a letter.
         events: The event types: protobuf messages, Pydantic models, dataclasses or msgspec structs. An event is
             identified by the full name of its protobuf message or by its class name, so do not rename a type that is
-            in use. A subscriber skips the types that it does not know.
+            in use. A subscriber skips the listed types that it has no handler for. An event of a type that is not
+            listed waits for a release that lists it, and becomes a dead letter after ten minutes.
         publishers: The names of the services that may publish to the topic.
         subscribers: The names of the services that consume the topic. If there are none, events are purged as soon as
             they have been published.

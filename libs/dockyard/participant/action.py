@@ -3,7 +3,7 @@
 import re
 from typing import Any, Generic, TypeVar, overload
 
-from dockyard.payloads import Codec, contains_set
+from dockyard.payloads import Codec
 
 RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
@@ -38,7 +38,7 @@ class Action(Generic[RequestT, ResultT]):
 
     Raises:
         ValueError: If a name is not 1 to 64 letters, digits, hyphens and underscores.
-        TypeError: If a type is not supported, or the request contains a set.
+        TypeError: If a type is not supported, or has a field whose values would not arrive unchanged.
     """
 
     @overload
@@ -59,9 +59,6 @@ class Action(Generic[RequestT, ResultT]):
         self.resource = _validate_name("resource", resource or name)
         self.request_codec: Codec[RequestT] = Codec(request)
         self.result_codec: Codec[ResultT] = Codec(result)
-        # A set's order differs between processes, so a retry on another replica would look like a different request.
-        if contains_set(request):
-            raise TypeError(f"the request {request.__name__} contains a set, whose order is not stable: use a list")
 
     def __repr__(self) -> str:
         return f"Action({self.participant!r}, {self.name!r})"

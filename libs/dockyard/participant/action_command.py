@@ -6,13 +6,13 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from msgspec.structs import replace
 from opentelemetry.context import Context, get_current
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation, build_claim_request
+from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation, check_key
+from dockyard.execution.fingerprints import fingerprint_of, with_http_digest
 from dockyard.execution.watchdog import HandlerCall
 from dockyard.participant.action import Action
 from dockyard.telemetry.tracing import current_traceparent, use_context
@@ -39,7 +39,9 @@ class ActionCommand:
         hold_timeout_ms: How long a hold lasts before the coordinator is asked. 0 selects the service's default.
         trace_context: The trace context in which the handler runs.
         variables: The caller's context variables, of which the handler gets a copy.
-        claim_request: The idempotency key and the hash of the request.
+        is_saga_step: True if a retry gets the first attempt's result even if its request differs.
+        client_key: The client's idempotency key, if the service's own API runs the action.
+        claim_request: The idempotency key and the fingerprint of the request.
 
     Raises:
         InvalidRequestError: If the transaction id or the step is malformed.
@@ -56,14 +58,23 @@ class ActionCommand:
     hold_timeout_ms: int = 0
     trace_context: Context = field(default_factory=get_current, repr=False)
     variables: Variables = field(default_factory=copy_context, repr=False)
+    is_saga_step: bool = False
+    client_key: str | None = field(default=None, repr=False)
     claim_request: BarrierClaimRequest = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         self.step = self.step or self.action.name
-        payload = self.action.request_codec.encode(self.request) if self.operation is Operation.DO else b""
-        key = BarrierKey(self.transaction_id, self.step, self.operation)
-        claim_request = build_claim_request(key, self.action.name.encode() + b"\0" + payload, self.mode)
-        self.claim_request = replace(claim_request, action=self.action.name, coordinator=self.coordinator)
+        if self.operation is Operation.DO:
+            self.action.request_codec.check_type(self.request)
+        fingerprint = fingerprint_of(self.request, self.action.name.encode() + b"\0")
+        self.claim_request = BarrierClaimRequest(
+            check_key(BarrierKey(self.transaction_id, self.step, self.operation)),
+            with_http_digest(fingerprint, self.client_key, self.action.name),
+            mode=self.mode,
+            action=self.action.name,
+            coordinator=self.coordinator,
+            is_saga_step=self.is_saga_step,
+        )
 
     @property
     def key(self) -> BarrierKey:

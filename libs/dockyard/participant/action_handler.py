@@ -11,7 +11,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
-from dockyard.errors import InDoubtError, InvalidRequestError, RejectedError, StartupError
+from dockyard.errors import InDoubtError, RejectedError, StartupError, UnknownContractError
 from dockyard.execution.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
 from dockyard.execution.executor import Executor, HandlerOptions
 from dockyard.execution.results import (
@@ -33,6 +33,7 @@ from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.two_phase import TwoPhaseResource
+from dockyard.payloads import contains_nul
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
@@ -233,7 +234,11 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
 
     async def _perform(self, phase: Phase, request: RequestT, tx: Transaction) -> StoredResult:
         handler = self._get_handler(phase)
-        return encode_result(name_of(handler), await handler(tx, request), self.action.result_codec)
+        result = await handler(tx, request)
+        stored = encode_result(name_of(handler), result, self.action.result_codec)
+        if contains_nul(self.action.result_codec.to_json(result)):
+            raise TypeError(f"the result of {name_of(handler)} has a NUL character, which a saga's log cannot store")
+        return stored
 
     async def _end(self, phase: Phase, result: StoredResult | None, tx: Transaction) -> StoredResult:
         """Confirm, cancel or compensate the action, and repeat its result. That is None if it may have been purged."""
@@ -241,7 +246,7 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         if result.payload is None:
             return NO_EFFECT
         try:
-            await self._get_handler(phase)(tx, self.action.result_codec.decode(result.payload))
+            await self._get_handler(phase)(tx, self.action.result_codec.receive(result.payload))
         except RejectedError as error:
             if phase is Phase.COMPENSATE:
                 raise
@@ -251,8 +256,7 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
 
     def _get_handler(self, phase: Phase) -> Callable[[Transaction, Any], Awaitable[Any]]:
         if phase not in self._handlers:
-            # Not a stored rejection, so that the command succeeds when it is retried after the handler was added.
-            raise InvalidRequestError(
+            raise UnknownContractError(
                 f"{self.action.name} has no {phase} handler: declare it with {self._decorator_name(phase)}"
             )
         return self._handlers[phase]

@@ -15,10 +15,11 @@ from dockyard.execution.barrier import (
     BarrierVerdict,
     KeyReusedVerdict,
     Operation,
-    build_claim_request,
+    check_key,
 )
 from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.executor import Executor, HandlerOptions, KeyedLocks
+from dockyard.execution.fingerprints import Fingerprint, fingerprint_of, with_http_digest
 from dockyard.execution.results import (
     NO_EFFECT,
     NewCall,
@@ -99,7 +100,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         # The claims of this process's unfinished requests, by idempotency key.
         self._in_progress: dict[str, BarrierClaimRequest] = {}
 
-    async def __call__(self, request: RequestT, *, key: str | None = None, fingerprint: bytes | None = None) -> ResultT:
+    async def __call__(self, request: RequestT, *, key: str | None = None, fingerprint: object = None) -> ResultT:
         """Run the command, and return the handler's result once it has committed.
 
         Args:
@@ -107,8 +108,9 @@ class CommandHandler(Generic[RequestT, ResultT]):
             key: The client's idempotency key. A later request from the same caller with the same key gets the first
                 one's result or `RejectedError`, and the handler does not run. Any other error leaves the key unused.
                 Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`.
-            fingerprint: The content that must be equal in requests with one key. Defaults to the encoded request. Pass
-                it if the request has parts that differ between retries, such as a new id.
+            fingerprint: The content that must be equal in requests with one key: a payload, or a tuple of payloads and
+                plain values. Defaults to the request. Pass it if the request has parts that differ between retries,
+                such as a new id. With a key from `IdempotencyKey`, the same HTTP request always counts as a retry.
 
         Raises:
             IdempotencyKeyReusedError: If the key was used with a different request.
@@ -120,17 +122,16 @@ class CommandHandler(Generic[RequestT, ResultT]):
         return (await self.execute(request, key=key, fingerprint=fingerprint)).value
 
     async def execute(
-        self, request: RequestT, *, key: str | None = None, fingerprint: bytes | None = None
+        self, request: RequestT, *, key: str | None = None, fingerprint: object = None
     ) -> CallResult[ResultT]:
         """Run the command as a call does, and also report whether the result is a replay."""
         if key is None:
             return await self._submit(_CommandRequest(request))
+        content = with_http_digest(fingerprint_of(request if fingerprint is None else fingerprint), key, self.name)
         key = callers_key(key)
-        request_type: type = type(request)
-        payload = codec_for(request_type).encode(request) if fingerprint is None else fingerprint
-        claim_request = key_claim_request(key, self.name, payload)
+        claim_request = key_claim_request(key, self.name, content)
         if self._reject_concurrent and key in self._in_progress:
-            if self._in_progress[key] != claim_request:
+            if not content.matches(self._in_progress[key].fingerprint.stored):
                 raise key_reused_error()
             raise RequestInProgressError("a request with this Idempotency-Key is still in progress; retry later")
         async with self._key_locks.hold(key):
@@ -225,18 +226,18 @@ def key_transaction_id(key: str) -> str:
     return f"key:{key}"
 
 
-def key_claim_request(key: str, operation: str, payload: bytes) -> BarrierClaimRequest:
+def key_claim_request(key: str, operation: str, fingerprint: Fingerprint) -> BarrierClaimRequest:
     """Build the claim of a client's idempotency key. Each operation has its own keys."""
-    return build_claim_request(BarrierKey(key_transaction_id(key), operation, Operation.DO), payload)
+    return BarrierClaimRequest(check_key(BarrierKey(key_transaction_id(key), operation, Operation.DO)), fingerprint)
 
 
-async def bind_key(context: ServiceContext, key: str, operation: str, payload: bytes) -> None:
+async def bind_key(context: ServiceContext, key: str, operation: str, fingerprint: Fingerprint) -> None:
     """Record which request an idempotency key belongs to, for a request that its transaction id makes idempotent.
 
     Raises:
         IdempotencyKeyReusedError: If the key is already bound to a different request.
     """
-    claim = key_claim_request(key, operation, payload)
+    claim = key_claim_request(key, operation, fingerprint)
     async with context.database.transaction() as connection:
         barrier = context.safeguards.barrier(connection)
         (verdict,) = await barrier.claim([BarrierClaimRequest(claim.key, claim.fingerprint, NO_EFFECT.encode())])

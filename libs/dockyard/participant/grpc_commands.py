@@ -22,6 +22,7 @@ from dockyard.errors import (
     PayloadTooLargeError,
     RejectedError,
     UnavailableError,
+    UnknownContractError,
     ceil_ms,
 )
 from dockyard.execution.barrier import BarrierKey, Operation
@@ -40,6 +41,7 @@ from dockyard.v1 import participant_pb2
 # The maximum number of commands in one request. Coordinators send at most 128, but other clients may send more.
 COMMANDS_MAX = 500
 LATE_TIMEOUTS_MAX = 1000
+LOGGED_ACTIONS_MAX = 1000
 MONOTONIC = SystemClock().monotonic
 ID_LENGTH_MAX = 128
 # One day. A hold with a longer timeout would in effect be abandoned.
@@ -94,18 +96,18 @@ class ActionDispatcher:
 
     async def execute(self, message: participant_pb2.Command) -> bytes:
         """Execute a command, and return the action's encoded result, or empty bytes for a confirm or a compensation."""
-        action, operation = self._runtime.get_action(message.action), OPERATIONS_FROM_PROTO[message.operation]
-        if message.needs_compensation:
-            self._require_compensation(message.action)
+        operation = OPERATIONS_FROM_PROTO[message.operation]
+        action, request = self._parse(message, operation)
         command = ActionCommand(
             action,
             message.transaction_id,
             operation,
-            decode_request(action, message.request) if operation is Operation.DO else None,
+            request,
             step=message.step,
             mode=MODES_FROM_PROTO[message.mode],
             coordinator=message.coordinator,
             hold_timeout_ms=message.hold_timeout_ms,
+            is_saga_step=bool(message.coordinator),
         )
         result = await self._run(command, message.time_left_ms / 1000 or math.inf)
         return action.result_codec.encode(result) if operation is Operation.DO else b""
@@ -127,23 +129,29 @@ class ActionDispatcher:
                     del self._late_timeouts[next(iter(self._late_timeouts))]
             raise
 
-    def _require_compensation(self, action: str) -> None:
+    def _parse(self, message: participant_pb2.Command, operation: Operation) -> tuple[Action[Any, Any], Any]:
+        """Return a command's action and request. Log, once for each action, what this release does not know."""
         try:
-            self._runtime.require_compensation(action)
-        except InvalidRequestError:
-            if action not in self._logged_actions:
-                self._logged_actions.add(action)
-                log.exception("participant rejects an action that has no compensation", extra={"action": action})
+            action = self._runtime.get_action(message.action)
+            if message.needs_compensation:
+                self._runtime.require_compensation(message.action)
+            return action, decode_request(action, message) if operation is Operation.DO else None
+        except UnknownContractError:
+            if message.action not in self._logged_actions and len(self._logged_actions) < LOGGED_ACTIONS_MAX:
+                self._logged_actions.add(message.action)
+                log.exception("participant cannot run a command; it must wait", extra={"action": message.action})
             raise
 
 
-def decode_request(action: Action[RequestT, Any], data: bytes) -> RequestT:
-    """Decode and validate the request of a command for `action`.
+def decode_request(action: Action[RequestT, Any], message: participant_pb2.Command) -> RequestT:
+    """Decode and validate a command's request.
 
     Raises:
-        InvalidRequestError: If the bytes are not a valid request.
+        UnknownContractError: If a coordinator's request does not fit. It did fit the type in the coordinator's release.
+        InvalidRequestError: If the request is invalid for any other reason.
     """
-    request = action.request_codec.decode(data)
+    codec = action.request_codec
+    request = codec.receive(message.request) if message.coordinator else codec.decode(message.request)
     if isinstance(request, Message):
         validate_message(request)
     return request

@@ -76,7 +76,7 @@ async def add_holds(
         "actions": [command.action.name for command in commands],
         "coordinators": [command.coordinator for command in commands],
         "modes": [command.mode.value for command in commands],
-        "fingerprints": [command.claim_request.fingerprint for command in commands],
+        "fingerprints": [command.claim_request.fingerprint.stored for command in commands],
         "results": [result for _, result in holds],
         "timeouts_ms": [_timeout_ms(context, command) for command in commands],
     }

@@ -10,7 +10,7 @@ from sqlalchemy import text
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
-from dockyard.errors import InvalidRequestError, PermissionDeniedError, TransactionExpiredError
+from dockyard.errors import PermissionDeniedError, TransactionExpiredError, UnknownContractError
 from dockyard.execution.barrier import LOCAL_STEP_PREFIX, Operation
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import NO_EFFECT, StoredResult, encode_result
@@ -76,11 +76,11 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             ValueError: If neither `transaction_id` nor `key` is given.
         """
         if transaction_id is not None:
-            command = ActionCommand(self.action, transaction_id, Operation.DO, request)
+            command = ActionCommand(self.action, transaction_id, Operation.DO, request, client_key=key)
             return cast(ResultT, await self._execute_local(command, key))
         if key is None:
             raise ValueError(f"pass transaction_id or key, so that a retry of {self.action.name} can be recognised")
-        command = ActionCommand(self.action, self.transaction_id_for(key), Operation.DO, request)
+        command = ActionCommand(self.action, self.transaction_id_for(key), Operation.DO, request, client_key=key)
         return cast(ResultT, await self._execute_local(command, None))
 
     async def undo(self, transaction_id: str, *, key: str | None = None) -> ResultT | None:
@@ -150,8 +150,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         await _refuse_coordinated(context, command.transaction_id)
         if key is not None:
             operation = self.action.name if command.operation is Operation.DO else f"undo-{self.action.name}"
-            payload = command.transaction_id.encode() + command.claim_request.fingerprint
-            await bind_key(context, callers_key(key), operation, payload)
+            fingerprint = command.claim_request.fingerprint.prefixed(command.transaction_id.encode())
+            await bind_key(context, callers_key(key), operation, fingerprint)
         return await self.execute(context, command, math.inf)
 
 
@@ -195,13 +195,13 @@ class ParticipantRuntime:
         self._actions[registered.action.name] = registered
 
     def get_action(self, name: str) -> Action[Any, Any]:
-        """Return the contract of an action. Raises `InvalidRequestError` if the service does not implement it."""
+        """Return the contract of an action. Raises `UnknownContractError` if the service does not implement it."""
         return self._get(name).action
 
     def require_compensation(self, name: str) -> None:
-        """Raise `InvalidRequestError` if an action has no compensation."""
+        """Raise `UnknownContractError` if an action has no compensation."""
         if decorator := self._get(name).missing_compensation:
-            raise InvalidRequestError(
+            raise UnknownContractError(
                 f"the saga may have to compensate {name}, but {self.context.name} has no compensation for it:"
                 f" declare one with {decorator}, or pass `compensate=False` to the saga's step"
             )
@@ -237,7 +237,7 @@ class ParticipantRuntime:
     def _get(self, name: str) -> RegisteredAction[Any, Any]:
         if name not in self._actions:
             known = ", ".join(sorted(self._actions)) or "none"
-            raise InvalidRequestError(f"{self.context.name} has no action {name}; its actions are: {known}")
+            raise UnknownContractError(f"{self.context.name} has no action {name}; its actions are: {known}")
         return self._actions[name]
 
 

@@ -15,8 +15,9 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.errors import sqlstate
 from dockyard.errors import InvalidRequestError, OverloadedError, RejectedError, UnavailableError
-from dockyard.execution.barrier import Operation
+from dockyard.execution.barrier import Operation, is_retry
 from dockyard.execution.executor import Executor, KeyedLocks
+from dockyard.execution.postgres_barrier import log_changed_request, to_barrier_row
 from dockyard.execution.results import Outcome, StoredResult, key_reused_error
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
@@ -40,8 +41,12 @@ declare_failpoints(BEFORE_PREPARE, AFTER_PREPARE, BEFORE_COMMIT, AFTER_COMMIT)
 
 SELECT_MAX_PREPARED = text("SELECT current_setting('max_prepared_transactions')::int")
 IS_PREPARED = text("SELECT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database())")
-SELECT_PREPARED_RESULT = text(
-    "SELECT fingerprint, result FROM holds WHERE transaction_id = :transaction_id AND step = :step"
+# The idempotency record is inside the prepared transaction. The hold has a copy.
+SELECT_PREPARED_RECORD = text(
+    """
+    SELECT fingerprint, result, 'do', false, mode, action, coordinator FROM holds
+     WHERE transaction_id = :transaction_id AND step = :step
+    """
 )
 
 
@@ -149,11 +154,12 @@ class TwoPhaseResource:
         """Return the result of a command that an earlier attempt has prepared."""
         values = {"transaction_id": command.transaction_id, "step": command.step}
         async with self._context.reserved_database.read() as connection:
-            hold = (await connection.execute(SELECT_PREPARED_RESULT, values)).one_or_none()
+            hold = (await connection.execute(SELECT_PREPARED_RECORD, values)).one_or_none()
         if hold is None:
             return UnavailableError("the prepared transaction has just ended; retry", code="database-busy")
-        fingerprint, result = hold
-        return StoredResult(result) if fingerprint == command.claim_request.fingerprint else key_reused_error()
+        record = to_barrier_row(hold)
+        log_changed_request(command.claim_request, record)
+        return StoredResult(record.result) if is_retry(command.claim_request, record) else key_reused_error()
 
     async def _finish(self, statement: str, command: ActionCommand) -> None:
         try:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from types import NoneType
-from typing import Any, Generic, Self, TypeVar, get_args, get_origin, get_type_hints, overload
+from typing import Any, Generic, Self, TypeVar, get_type_hints, overload
 
 import msgspec
 import pydantic
@@ -159,9 +159,6 @@ class Saga(Generic[InputT]):
         fields = _stored_field_names(input)
         if unknown := [field for field in sensitive if field not in fields]:
             raise self._error(f"the sensitive field {unknown[0]!r} is not one of {', '.join(fields)}")
-        model_fields = input.model_fields if issubclass(input, pydantic.BaseModel) else {}
-        if masked := [key for key, field in model_fields.items() if _is_masked(field.annotation)]:
-            raise self._error(f"the field {masked[0]} would be stored as asterisks; use a plain type and `sensitive`")
 
     @property
     def name(self) -> str:
@@ -188,9 +185,9 @@ class Saga(Generic[InputT]):
 
         Args:
             action: The action's contract. The participant's address must be in the settings' `peers`.
-            request: A plain function `(run)` that builds the request. It runs for every attempt and must always return
-                the same value. If it returns another type, or raises anything but `RejectedError`, the step is rejected
-                with the code `request-failed`.
+            request: A plain function `(run)` that builds the request. It runs for every attempt, and the first request
+                that the participant applies is the one that counts. If it returns another type or a value that cannot
+                be sent, or raises anything but `RejectedError`, the step is rejected with the code `request-failed`.
             name: Defaults to the action's name. Set it if the saga calls the same action twice.
             pivot: Make this step the pivot. The saga can be aborted only until this step is about to be sent.
             compensate: Pass False if the action has no effect to reverse, such as a check.
@@ -518,20 +515,15 @@ def _result_codec_of(function: Callable[..., Any]) -> Codec[Any]:
     while isinstance(function, partial):
         function = function.func
     annotated = function if inspect.isroutine(inspect.unwrap(function)) else type(function).__call__
-    try:
-        return Codec(get_type_hints(annotated).get("return"))
-    except TypeError as error:
+    result_type = get_type_hints(annotated).get("return")
+    if not isinstance(result_type, type | None):
         raise InvalidSagaDefinitionError(
             f"{name_of(function)} must return None, a Pydantic model, a dataclass or a protobuf message"
-        ) from error
-
-
-def _is_masked(annotation: Any) -> bool:
-    """Return whether a field's type includes one of Pydantic's secret types, whose values it does not serialise."""
-    origin = get_origin(annotation) or annotation
-    secret_types = (pydantic.Secret, pydantic.SecretStr, pydantic.SecretBytes)
-    is_secret = isinstance(origin, type) and issubclass(origin, secret_types)
-    return is_secret or any(map(_is_masked, get_args(annotation)))
+        )
+    try:
+        return Codec(result_type)
+    except TypeError as error:
+        raise InvalidSagaDefinitionError(f"the result of {name_of(function)}: {error}") from error
 
 
 def _stored_field_names(input_type: type[Any]) -> list[str]:

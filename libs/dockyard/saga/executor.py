@@ -44,6 +44,7 @@ from dockyard.saga.log import (
     PARKED,
     LogAppendRequest,
     LogBusyError,
+    LogConflictError,
     LogRecord,
     SagaInstance,
     SagaLog,
@@ -562,13 +563,16 @@ class SagaExecutor:
         log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
         run.is_committing = True
         try:
-            with run.trace.attempt_span(step, operation, 1, is_remote=False), suppress(Exception):
-                # The ordinary command that follows a failure reports the error, and counts its attempts.
+            # The ordinary command that follows a failure reports the error, and counts its attempts.
+            with run.trace.attempt_span(step, operation, 1, is_remote=False), suppress(DockyardError, LogConflictError):
                 await self._committer.commit(step.call_for(operation), context, log_append)
                 return True
         except asyncio.CancelledError:
             run.stale = True  # The commit continues, so the unsaved entries may get other sequence numbers.
             raise
+        except Exception as error:  # noqa: BLE001  # A handler may raise anything.
+            extra = {"saga_id": run.instance.saga_id, "step": step.name, "error": repr(error)}
+            log.warning("saga step failed to commit with its log entries; retrying it alone", extra=extra)
         finally:
             run.is_committing = False
         return False

@@ -47,7 +47,7 @@ class _LocalWork:
     @property
     def claim_request(self) -> BarrierClaimRequest:
         key = BarrierKey(LOCAL_STEP_PREFIX + self.run.saga_id, self.call.key, self.call.operation)
-        return BarrierClaimRequest(key, b"")
+        return BarrierClaimRequest(key)
 
 
 class LocalStepRunner:

@@ -103,11 +103,6 @@ def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
     return None
 
 
-def contains_nul(value: Any) -> bool:
-    """Return whether a string in a JSON value has the character U+0000, which PostgreSQL cannot store."""
-    return rb"\u0000" in msgspec.json.encode(value).replace(rb"\\", b"")
-
-
 class LogConflictError(Exception):
     """Error raised when a saga log write loses to another writer.
 

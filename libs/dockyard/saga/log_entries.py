@@ -78,8 +78,9 @@ class StepRejected(BaseLogEntry, frozen=True, tag="StepRejected"):
 class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     """A saga log entry recording that an attempt of a step's action failed and may be retried.
 
-    `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`). The
-    attempt then does not count towards the retry limit, unless `kind` is `IN_DOUBT`.
+    `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`), or
+    waits for a participant's next release. The attempt then does not count towards the retry limit, unless `kind` is
+    `IN_DOUBT`.
     """
 
     step: str

@@ -19,8 +19,11 @@ from dockyard.errors import (
     PayloadTooLargeError,
     RejectedError,
     UnavailableError,
+    UnknownContractError,
+    get_retry_after,
 )
 from dockyard.execution.barrier import Operation
+from dockyard.execution.results import unreadable_result_error
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
 from dockyard.participant.grpc_commands import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
@@ -257,6 +260,8 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
     def convert(outcome: CommandOutcome) -> CommandOutcome:
         if isinstance(outcome, UnavailableError) and outcome.code == HandlerTimeoutError.default_code:
             return InDoubtError(outcome.message, code=outcome.code)
+        if isinstance(outcome, UnavailableError) and outcome.code == UnknownContractError.default_code:
+            return InDoubtError(outcome.message, code=outcome.code, retry_after_seconds=get_retry_after(outcome))
         is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
         return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome
 
@@ -309,9 +314,9 @@ def _result_to_json(action: Action[Any, Any], data: bytes) -> Any:
             a rejection, which the saga would not compensate.
     """
     try:
-        return action.result_codec.to_json(action.result_codec.decode(data))
-    except InvalidRequestError as error:
-        raise InDoubtError(f"the result of {action} does not match its contract", code="invalid-result") from error
+        return action.result_codec.to_json(action.result_codec.receive(data))
+    except (InvalidRequestError, UnknownContractError) as error:
+        raise unreadable_result_error(error) from error
 
 
 def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:

@@ -22,7 +22,7 @@ def transaction_id_of(saga_id: str) -> str:
 def _decode(codec: Codec[ResultT], stored: Any) -> ResultT:
     """Decode a stored value with its keys sorted.
 
-    PostgreSQL's `jsonb` reorders keys, and a participant recognises a repeated request only if its bytes are the same.
+    PostgreSQL's `jsonb` reorders keys, and a step must see the same value before and after a takeover.
     """
     return codec.from_json(msgspec.to_builtins(stored, order="deterministic"))
 

@@ -21,14 +21,14 @@ from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
-from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size
+from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
 from dockyard.saga import decisions
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import EXTERNAL, LOCAL, Decision
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
-from dockyard.saga.log import ENDED, PARKED, SagaInstance, StoredSaga, contains_nul
+from dockyard.saga.log import ENDED, PARKED, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import StepDone
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from dockyard.saga.remote_participant import create_remote_participant

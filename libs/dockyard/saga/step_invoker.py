@@ -9,13 +9,22 @@ import msgspec
 from msgspec.structs import replace
 from opentelemetry import trace
 
-from dockyard.errors import DockyardError, HandlerTimeoutError, InDoubtError, RejectedError, UnavailableError
-from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, to_safe_text
+from dockyard.core.execution_mode import ExecutionMode
+from dockyard.errors import (
+    ROLLOUT_WAIT_SECONDS,
+    DockyardError,
+    HandlerTimeoutError,
+    InDoubtError,
+    RejectedError,
+    UnavailableError,
+    UnknownContractError,
+)
+from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
 from dockyard.saga.definition import LocalCall, RemoteCall, SagaCall, SagaPlan, Step
-from dockyard.saga.log import SagaInstance, contains_nul
+from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import (
     REQUEST_FAILED,
     AnyLogEntry,
@@ -142,10 +151,16 @@ class StepInvoker:
         """
         step = saga.step(action.step)
         if isinstance(action, RunStepInstruction):
-            return await self._do(step, state, self.build_context(instance, saga, state, step, "do", action.attempt))
+            context = self.build_context(instance, saga, state, step, "do", action.attempt)
+            return await self._do(step, state, context, may_wait=self._may_wait_for_rollout(instance, saga))
         return await self._undo(step, state, self.build_context(instance, saga, state, step, "undo", action.attempt))
 
-    async def _do(self, step: Step, state: SagaState, context: CommandContext) -> AnyLogEntry:
+    def _may_wait_for_rollout(self, instance: SagaInstance, saga: SagaPlan) -> bool:
+        """TCC and two-phase commit hold resources, so only their retry policy lets them wait."""
+        age_seconds = (self._clock.now() - instance.started_at).total_seconds()
+        return saga.mode is ExecutionMode.IMMEDIATE and age_seconds < ROLLOUT_WAIT_SECONDS
+
+    async def _do(self, step: Step, state: SagaState, context: CommandContext, *, may_wait: bool) -> AnyLogEntry:
         started_at = self._clock.monotonic()
         try:
             result = await self._call(step.do, state, context)
@@ -158,7 +173,8 @@ class StepInvoker:
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
-            return StepFailed(step.name, context.attempt, kind, to_safe_text(message))
+            awaits_rollout = may_wait and error.code == UnknownContractError.default_code
+            return StepFailed(step.name, context.attempt, kind, to_safe_text(message), awaits_rollout)
         return StepDone(step.name, result)
 
     async def _undo(self, step: Step, state: SagaState, context: CommandContext) -> AnyLogEntry:

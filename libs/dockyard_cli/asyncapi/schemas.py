@@ -51,8 +51,8 @@ def describe_payload(event_type: type, key: str, schemas: dict[str, Schema]) -> 
     if issubclass(event_type, Message):
         return _describe_message(cast(Descriptor, event_type.DESCRIPTOR), schemas)
     if issubclass(event_type, BaseModel):
-        roots, document = models_json_schema([(event_type, "serialization")], ref_template="{model}")
-        root, definitions = roots[event_type, "serialization"], document["$defs"]
+        roots, document = models_json_schema([(event_type, "validation")], ref_template="{model}")
+        root, definitions = roots[event_type, "validation"], document["$defs"]
     else:
         (root,), definitions = msgspec.json.schema_components([event_type], ref_template="{name}")
 

@@ -20,7 +20,7 @@ from dockyard.v1 import participant_pb2
 from tests.integration.coordinator.trips import TWO_ATTEMPTS, Trips
 from tests.integration.edge.servers import serve_grpc
 from tests.integration.participant.conftest import hotels_url
-from tests.integration.participant.hotels import RESERVE, Rooms
+from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms
 from tests.integration.participant.hotels import service as hotels_service
 from tests.running_service import RunningService, run_service
 from tests.tokens import bearer
@@ -32,9 +32,14 @@ Command = participant_pb2.Command
 # Changes a command as a new release of the coordinator or the participant would.
 Change = Callable[[Command], None]
 CHANGES: dict[str, Change] = {
-    "idempotency-key-reused": lambda command: setattr(command, "request", b'{"count": 2}'),
-    "invalid-request": lambda command: setattr(command, "request", b'{"count": "two"}'),
-    "unknown-action": lambda command: setattr(command, "action", "renamed"),
+    "idempotency-key-reused": lambda command: setattr(command, "coordinator", "renamed"),
+    "invalid-request": lambda command: setattr(command, "request", b"{"),
+}
+# What an older participant cannot run yet.
+NEWER: dict[str, Change] = {
+    "action": lambda command: setattr(command, "action", "new"),
+    "value": lambda command: setattr(command, "request", b'{"count": "two"}'),
+    "compensation": lambda command: setattr(command, "action", BLOCK.name),
 }
 LOST = InDoubtError("the response was lost")
 
@@ -157,6 +162,42 @@ async def test_step_without_a_compensation_waits_for_an_operator(
     assert await system.free_rooms() == 9
 
 
+@pytest.mark.parametrize("saga", [declare(), declare().as_tcc(), declare().as_two_phase()], ids=lambda saga: saga.name)
+async def test_changed_retry_gets_the_first_result(
+    system: System, saga: Saga[Rooms], caplog: pytest.LogCaptureFixture
+) -> None:
+    system.network.change = lambda command: setattr(command, "request", b'{"count": 2}')
+    async with system.running(saga, Rooms()) as sagas:
+        assert await system.state(sagas) == "completed"
+    assert await system.free_rooms() == 9
+    assert "the retry of a step has a different request" in caplog.text
+
+
+@pytest.mark.parametrize("unknown", NEWER)
+async def test_step_waits_for_a_newer_participant(system: System, unknown: str) -> None:
+    old_replicas = [NEWER[unknown]] * (TWO_ATTEMPTS.attempts_max + 2)
+    system.network.change = lambda command: old_replicas.pop()(command) if old_replicas else None
+    async with system.running(declare(), Rooms()) as sagas:
+        assert await system.state(sagas) == "completed"
+    assert await system.free_rooms() == 9
+
+
+async def test_step_is_compensated_if_no_newer_participant_comes(
+    system: System, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dockyard.saga.step_invoker.ROLLOUT_WAIT_SECONDS", 0)
+    system.network.change = NEWER["action"]
+    async with system.running(declare(), Rooms()) as sagas:
+        assert await system.state(sagas) == "compensated"
+    assert await system.free_rooms() == 10
+
+
+async def test_result_that_the_saga_log_cannot_store_is_not_committed(system: System) -> None:
+    with pytest.raises(TypeError, match="NUL character"):
+        await system.hotels.execute(RESERVE, "trip_1", Rooms(fault="nul"))
+    assert await system.free_rooms() == 10
+
+
 async def test_stored_rejection_of_the_pivot_fails_the_saga(system: System) -> None:
     async with system.running(declare(pivot=True), Rooms(count=11)) as sagas:
         assert await system.state(sagas) == "compensated"
@@ -189,7 +230,7 @@ async def test_request_function_that_rejects_a_retry_does_not_hide_the_first_att
 async def test_result_that_cannot_be_decoded_is_not_a_rejection(system: System) -> None:
     await system.hotels.execute(RESERVE, "trip_1", Rooms())
     await system.hotels.rows("UPDATE barrier SET result = $1", StoredResult(b"{}").encode())  # Another release's.
-    with pytest.raises(InDoubtError, match="not a valid Reservation"):
+    with pytest.raises(InDoubtError, match="does not match its contract: invalid Reservation"):
         await system.hotels.execute(RESERVE, "trip_1", Rooms())
 
 

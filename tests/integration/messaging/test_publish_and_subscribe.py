@@ -2,12 +2,12 @@
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import Any
+from typing import Any, Literal
 
 import pytest
 import pytest_asyncio
 from google.protobuf.wrappers_pb2 import StringValue
-from pydantic import BaseModel
+from pydantic import BaseModel, create_model
 from sqlalchemy import text
 
 from dockyard import (
@@ -81,6 +81,30 @@ async def test_events_of_one_key_reach_their_handlers_typed_and_in_order(system:
         await system.publish(*events)
         await system.wait_for(3)
     assert system.committed == events
+
+
+@pytest.mark.parametrize("old_types", [[], [create_model("TripConfirmed", number=Literal[0])]], ids=["type", "value"])
+async def test_event_of_a_newer_release_waits_for_it(
+    system: System, old_types: list[type], caplog: pytest.LogCaptureFixture
+) -> None:
+    old_topic = Topic("trips", events=[StringValue, *old_types], publishers=["trips"], subscribers=["hotels"])
+    old_hotels: Service[ServiceSettings] = Service("hotels")
+    old_hotels.subscribe(old_topic, StringValue, *old_types)(system.record)
+    system.hotels.subscribe(TRIPS, TripConfirmed, StringValue)(system.record)
+    waiting = [("a", TripConfirmed(number=1)), ("a", StringValue(value="two"))]
+    unrelated = ("b", StringValue(value="three"))
+
+    async def is_left() -> bool:
+        return "leaves a message to a replica of another release" in caplog.text
+
+    async with system.trips.running(system.trips_settings):
+        async with old_hotels.running(system.hotels_settings):
+            await system.publish(*waiting, unrelated)
+            await system.wait_for(1)
+            await until(is_left, 20)
+        async with system.hotels.running(system.hotels_settings):
+            await system.wait_for(3)
+    assert system.committed == [unrelated, *waiting]
 
 
 async def test_rolled_back_filtered_and_unsubscribed_events_are_not_handled(system: System) -> None:

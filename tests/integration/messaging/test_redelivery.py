@@ -7,7 +7,7 @@ import pytest
 from sqlalchemy import text
 
 from dockyard.db.connection import Connection
-from dockyard.errors import UnavailableError
+from dockyard.errors import ROLLOUT_WAIT_SECONDS, UnavailableError, UnknownContractError
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redelivery import FAILURES_MAX
 from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
@@ -29,6 +29,19 @@ async def test_a_poison_message_is_dead_lettered_and_blocks_only_its_subject(
     assert await harness.effects_on("trip_2") == ["e3", "e6"]
     expected = ["e1", "e2", "e4", "e5"]
     assert await harness.effects_on("trip_1") + [poisoned, *await harness.deferred_ids(dead_lettered=False)] == expected
+
+
+async def test_a_message_that_no_release_knows_becomes_a_dead_letter_after_the_wait(harness: MessagingHarness) -> None:
+    async def refuse(connection: Connection, delivery: DeliveredEvent) -> None:
+        raise UnknownContractError("this release has no such event type")
+
+    harness.before_apply = refuse
+    await harness.send(("e1", "trip_1"))
+    await harness.deliver(HOTELS_GROUP)
+    assert await harness.deferred_ids(dead_lettered=False) == ["e1"]
+    harness.clock.advance(ROLLOUT_WAIT_SECONDS - 30)
+    await harness.deliver(HOTELS_GROUP)
+    assert await harness.deferred_ids(dead_lettered=True) == ["e1"]
 
 
 async def test_deferred_messages_of_a_subject_are_applied_in_order(harness: MessagingHarness) -> None:

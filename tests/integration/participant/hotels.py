@@ -75,6 +75,8 @@ async def _reserve(tx: Transaction, phase: str, request: Rooms) -> Reservation:
         return request  # type: ignore[return-value]
     if request.fault == "invalid-result":
         return Reservation(hotel.name, "one")  # type: ignore[arg-type]
+    if request.fault == "nul":
+        return Reservation("\0", 1)
     if hotel.free < 0 and request.fault != "unchecked":
         raise RejectedError("the hotel is full", code="full", details={"hotel": hotel.name})
     return Reservation(hotel.name, request.count, hotel.free)

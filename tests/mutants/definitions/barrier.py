@@ -4,6 +4,41 @@ from tests.mutants.mutant import Mutant
 
 MUTANTS = (
     Mutant(
+        "the retry of a step must repeat its request",
+        "libs/dockyard/execution/barrier.py",
+        "(request.is_saga_step or request.fingerprint",
+        "(request.fingerprint",
+        ("tests/integration/coordinator/test_unstored_rejections.py::test_changed_retry_gets_the_first_result",),
+    ),
+    Mutant(
+        "a step's key is accepted for another call",
+        "libs/dockyard/execution/barrier.py",
+        "return is_same_call and (",
+        "return (",
+        ("tests/conformance/test_barrier.py::test_saga_step_is_identified_by_its_key_and_call",),
+    ),
+    Mutant(
+        "a payload may change on its way",
+        "libs/dockyard/payloads.py",
+        "        if changed:\n",
+        "        if False:\n",
+        ("tests/unit/test_payload_properties.py::test_any_payload_arrives_unchanged_or_is_refused",),
+    ),
+    Mutant(
+        "an older subscriber drops an event of a new type",
+        "libs/dockyard/messaging/subscriptions.py",
+        "not in self._known_types:\n            return True",
+        "not in self._known_types:\n            return False",
+        ("tests/integration/messaging/test_publish_and_subscribe.py::test_event_of_a_newer_release_waits_for_it",),
+    ),
+    Mutant(
+        "a saga does not wait for its participant's release",
+        "libs/dockyard/saga/step_invoker.py",
+        "awaits_rollout = may_wait and",
+        "awaits_rollout = False and",
+        ("tests/integration/coordinator/test_unstored_rejections.py::test_step_waits_for_a_newer_participant",),
+    ),
+    Mutant(
         "the barrier checks before it inserts",
         "libs/dockyard/execution/postgres_barrier.py",
         "        inserted = await self._insert(new_rows)\n",
@@ -31,10 +66,8 @@ MUTANTS = (
     Mutant(
         "a result is replayed for a different request",
         "libs/dockyard/execution/barrier.py",
-        "    if own_row.fingerprint != request.fingerprint:\n"
-        "        return KeyReusedVerdict()\n"
-        "    return InProgressVerdict()",
-        "    if own_row.result is None and own_row.fingerprint != request.fingerprint:\n"
+        "    if not is_retry(request, own_row):\n        return KeyReusedVerdict()\n    return InProgressVerdict()",
+        "    if own_row.result is None and not is_retry(request, own_row):\n"
         "        return KeyReusedVerdict()\n"
         "    return InProgressVerdict()",
         ("tests/conformance/test_barrier.py::test_same_key_with_another_fingerprint_is_a_mismatch",),

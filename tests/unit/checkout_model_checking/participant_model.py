@@ -169,7 +169,7 @@ def _execute(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> list[CommandDeliveryOutcome]:
     """Return the possible (state, response) pairs after a modelled service deduplicates and runs a command."""
-    claim, claimed = _claim(state, operation, mode, behaviour)
+    claim, claimed = _claim(state, operation, behaviour)
     known = known_result(claim)
     if known is not None:
         return [_store_result(state, claimed, claim, operation, known)]
@@ -183,10 +183,10 @@ def _execute(
 
 
 def _claim(
-    state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
+    state: ParticipantState, operation: Operation, behaviour: ParticipantBehaviour
 ) -> tuple[BarrierVerdict, ParticipantState]:
     """Model the idempotency check of a command: return the verdict, such as duplicate, and the state with its rows."""
-    request = BarrierClaimRequest(KEYS[operation], FINGERPRINT, mode=mode)
+    request = BarrierClaimRequest(KEYS[operation])
     if not behaviour.barrier:
         return FirstAttemptVerdict(), state
     own, do = state.row(request.key), state.row(do_key(request.key))

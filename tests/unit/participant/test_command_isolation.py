@@ -8,7 +8,13 @@ from typing import Any, cast
 import grpc
 import pytest
 
-from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, RejectedError, UnavailableError
+from dockyard.errors import (
+    DockyardError,
+    InDoubtError,
+    RejectedError,
+    UnavailableError,
+    UnknownContractError,
+)
 from dockyard.grpc import multiplexer
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX
 from dockyard.grpc.stream_limits import STREAMS_MAX
@@ -171,11 +177,11 @@ async def test_missing_compensation_is_logged_once_per_action(caplog: pytest.Log
             return ECHO
 
         def require_compensation(self, name: str) -> None:
-            raise InvalidRequestError(f"no compensation for {name}")
+            raise UnknownContractError(f"no compensation for {name}")
 
     dispatcher = ActionDispatcher(cast(Any, RuntimeWithoutCompensations()))
     for action in ("first", "first", "second"):
-        with pytest.raises(InvalidRequestError):
+        with pytest.raises(UnknownContractError):
             await dispatcher.execute(
                 participant_pb2.Command(action=action, operation=participant_pb2.OPERATION_DO, needs_compensation=True)
             )

@@ -94,7 +94,7 @@ async def test_invalid_command_does_not_fail_its_batch(fields: dict[str, Any]) -
 )
 def test_malformed_or_invalid_protobuf_request_is_rejected(data: bytes) -> None:
     with pytest.raises(InvalidRequestError):
-        decode_request(Action("hotels", "look-up", request=participant_pb2.GetTrailRequest), data)
+        decode_request(Action("hotels", "look-up", request=participant_pb2.GetTrailRequest), command(request=data))
 
 
 async def test_sub_millisecond_retry_after_is_rounded_up() -> None:

@@ -211,7 +211,7 @@ def pivot_in_parallel(saga: Saga[Trip]) -> None:
         (pivot_in_parallel, "cannot be in a parallel block"),
         (lambda saga: saga.local()(confirm_trip), "cannot compensate confirm-trip"),
         (lambda saga: saga.local(compensate=False)(confirm_trip).compensate(revert), "would never run"),
-        (lambda saga: saga.local()(count_nights), "count_nights must return None, a Pydantic model"),
+        (lambda saga: saga.local()(count_nights), "count_nights: int must be a Pydantic model"),
         (lambda saga: saga.on_abort(timeout_seconds=0)(confirm_trip), "on_abort: timeout_seconds must be"),
         (lambda saga: saga.pivot(timeout_seconds=-1)(confirm_trip), "confirm-trip: timeout_seconds must be"),
         (lambda saga: saga.undo(ROOM), "cannot be reversed"),

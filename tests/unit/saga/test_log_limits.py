@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from dockyard.errors import RejectedError, UnavailableError
+from dockyard.payloads import contains_nul
 from dockyard.saga.definition import SagaCall, SagaPlan
-from dockyard.saga.log import contains_nul
 from dockyard.saga.log_entries import StepFailed, StepRejected
 from dockyard.saga.state_machine import RunStepInstruction
 from dockyard.saga.step_invoker import CommandContext, StepInvoker
@@ -37,7 +37,8 @@ async def test_log_entry_is_small_and_storable(outcome: Any, entry_type: type) -
             return outcome
 
     saga = SagaPlan("trip", (step("book"),))
-    instance, state = SimpleNamespace(saga_id="t1", input={}), SimpleNamespace(results={}, undo=None)
+    instance = SimpleNamespace(saga_id="t1", input={}, started_at=ManualClock().now())
+    state = SimpleNamespace(results={}, undo=None)
     invoker = StepInvoker({saga.step("book").do.participant: Participant()}, ManualClock(), 0.0)
     entry = await invoker.attempt(cast(Any, instance), saga, cast(Any, state), RunStepInstruction("book", 1, 0.0))
     assert type(entry) is entry_type

@@ -276,7 +276,8 @@ FAULT = participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="ti
         ),
         (participant_pb2.Result(), InDoubtError, "empty-result"),
         # The action took effect, so the saga must not treat it as rejected.
-        (participant_pb2.Result(result=b'{"price": "free"}'), InDoubtError, "invalid-result"),
+        (participant_pb2.Result(result=b'{"price": "free"}'), InDoubtError, "unknown-contract"),
+        (participant_pb2.Result(result=b"{"), InDoubtError, "invalid-result"),
     ],
 )
 async def test_rejections_and_faults_map_to_errors(response: Any, error: type[DockyardError], code: str) -> None:

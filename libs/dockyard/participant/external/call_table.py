@@ -15,6 +15,7 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.execution.barrier import BarrierKey, Operation
+from dockyard.execution.fingerprints import Fingerprint
 from dockyard.execution.results import StoredResult
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
@@ -169,7 +170,7 @@ async def save_calls(connection: Connection, calls: Collection[UnfinishedCall]) 
         "modes": [command.mode.value for command in commands],
         "coordinators": [command.coordinator for command in commands],
         "timeouts_ms": [command.hold_timeout_ms for command in commands],
-        "fingerprints": [command.claim_request.fingerprint for command in commands],
+        "fingerprints": [command.claim_request.fingerprint.stored for command in commands],
         "kinds": [call.kind and call.kind.value for call in calls],
         "arguments": [call.argument for call in calls],
         "attempted": [call.attempted for call in calls],
@@ -188,10 +189,10 @@ def _key_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
 
 def _to_call(action: Action[Any, Any], row: Any) -> UnfinishedCall:
     transaction_id, step, operation, mode, coordinator, timeout_ms, fingerprint, kind, argument, attempted = row
-    request = action.request_codec.decode(argument) if operation == Operation.DO else None
+    request = action.request_codec.receive(argument) if operation == Operation.DO else None
     command = ActionCommand(
         action, transaction_id, Operation(operation), request, step, ExecutionMode(mode), coordinator, timeout_ms
     )
-    # A newer version of the request type may encode the same request differently.
-    command.claim_request = replace(command.claim_request, fingerprint=fingerprint)
+    # Another release may give the same request another fingerprint.
+    command.claim_request = replace(command.claim_request, fingerprint=Fingerprint(fingerprint))
     return UnfinishedCall(command, kind and CallKind(kind), argument, attempted)

@@ -108,7 +108,7 @@ class ExternalExecutor:
             UnavailableError: If this attempt has not begun anything.
             InDoubtError: If the command has begun. Recovery finishes it if the caller does not retry.
         """
-        key = command.key, command.claim_request.fingerprint
+        key = command.key, command.mode, command.coordinator or command.claim_request.fingerprint.stored
         return await self._single_flight.run(key, partial(self._run, command, deadline_at))
 
     async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import InDoubtError, InvalidRequestError
+from dockyard.errors import InDoubtError, UnknownContractError
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import StoredResult
 from dockyard.execution.signatures import check_handler, name_of
@@ -94,7 +94,7 @@ class ExternalFunction(Generic[T]):
 def decode_argument(command: ActionCommand, kind: CallKind, argument: bytes) -> Any:
     """Return the request or the result that a function of the given kind receives."""
     takes_request = kind in {CallKind.EXECUTE, CallKind.TRY, CallKind.CANCEL_IN_DOUBT}
-    return (command.action.request_codec if takes_request else command.action.result_codec).decode(argument)
+    return (command.action.request_codec if takes_request else command.action.result_codec).receive(argument)
 
 
 @dataclass(slots=True)
@@ -118,9 +118,9 @@ class DeclaredFunctions:
     prefetch: PrefetchFunction[tuple[str, str]] | None = None
 
     def get(self, kind: CallKind) -> ExternalFunction[Any]:
-        """Return a function. Raises `InvalidRequestError`, which is not stored, if it was not declared."""
+        """Return a function. Raises `UnknownContractError`, which is not stored, if it was not declared."""
         if kind not in self.by_kind:
-            raise InvalidRequestError(
+            raise UnknownContractError(
                 f"{self.action.name} has no {kind} function: declare it with {self.decorator_name(kind)}"
             )
         return self.by_kind[kind]

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import DockyardError, InvalidRequestError, RejectedError
+from dockyard.errors import DockyardError, InvalidRequestError, RejectedError, UnknownContractError
 from dockyard.execution.barrier import (
     BarrierVerdict,
     EmptyCompensationVerdict,
@@ -222,7 +222,7 @@ class CallRecorder:
             try:
                 if hook := self._functions.hooks(call.kind).before_hook:
                     hooks[call.command] = hook, decode_argument(call.command, call.kind, call.argument)
-            except InvalidRequestError as error:
+            except (InvalidRequestError, UnknownContractError) as error:
                 errors[call.command] = error
         # The step of a new action has no rows yet.
         return errors | await self._run_hooks(unit, hooks, lambda command: command.operation is not Operation.DO)

@@ -1,0 +1,159 @@
+"""Inspection of payload types: their fields, and whether their values can be written as JSON and read back."""
+
+import dataclasses
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import cache
+from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin, get_type_hints
+
+import msgspec
+import msgspec.inspect
+import pydantic
+from google.protobuf.message import Message
+from pydantic.fields import FieldInfo
+
+SECRET_TYPES = (pydantic.Secret, pydantic.SecretStr, pydantic.SecretBytes)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class PayloadField:
+    """A field of a Pydantic model, dataclass or msgspec struct."""
+
+    owner: type[Any]
+    name: str
+    annotation: Any
+
+
+def is_model(cls: Any) -> bool:
+    """Return whether `cls` is a Pydantic model, a dataclass or a msgspec struct."""
+    if not isinstance(cls, type):
+        return False
+    return issubclass(cls, pydantic.BaseModel | msgspec.Struct) or dataclasses.is_dataclass(cls)
+
+
+def walk_fields(annotation: Any) -> list[PayloadField]:
+    """Return the fields of every model that a type is or contains, at any depth."""
+    models = dict.fromkeys(filter(is_model, _classes_in(annotation)))
+    pending, fields = list(models), []
+    while pending:
+        owner = pending.pop(0)
+        for name, hint in _annotations_of(owner).items():
+            fields.append(PayloadField(owner, name, hint))
+            new = [cls for cls in dict.fromkeys(_classes_in(hint)) if is_model(cls) and cls not in models]
+            models |= dict.fromkeys(new)
+            pending += new
+    return fields
+
+
+def check_payload_type(cls: type) -> None:
+    """Raise `TypeError`, with the field's name and a remedy, if a type's values would change when they are sent."""
+    if not (is_model(cls) or issubclass(cls, Message)):
+        raise TypeError(f"{cls.__name__} must be a Pydantic model, a dataclass or a protobuf message")
+    for field in walk_fields(cls):
+        find_problem = _pydantic_problem if issubclass(field.owner, pydantic.BaseModel) else _msgspec_problem
+        if problem := find_problem(field):
+            name = f"{field.owner.__name__}.{field.name}"
+            raise TypeError(f"{cls.__name__} cannot be sent or stored: the field {name} {problem}")
+
+
+def _annotations_of(model: type[Any]) -> Mapping[str, Any]:
+    if issubclass(model, pydantic.BaseModel):
+        return {name: field.rebuild_annotation() for name, field in model.model_fields.items()}
+    # A name that is defined later cannot be checked yet. The codec still checks each value.
+    with suppress(NameError):
+        hints = get_type_hints(model, include_extras=True)
+        return {name: hint for name, hint in hints.items() if (get_origin(hint) or hint) is not ClassVar}
+    return {}
+
+
+def _classes_in(annotation: Any) -> Iterator[type]:
+    """Yield the classes in an annotation, except those that have a Pydantic serializer or schema of their own."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        if not any(map(_customises_serialisation, arguments[1:])):
+            yield from _classes_in(arguments[0])
+    elif origin is not Literal:
+        if isinstance(origin or annotation, type):
+            yield origin or annotation
+        for argument in arguments:
+            yield from _classes_in(argument)
+
+
+def _customises_serialisation(metadata: object) -> bool:
+    return isinstance(metadata, pydantic.PlainSerializer | pydantic.WrapSerializer | pydantic.GetPydanticSchema)
+
+
+def _pydantic_problem(field: PayloadField) -> str:
+    info: FieldInfo = field.owner.model_fields[field.name]
+    if info.exclude:
+        return "is excluded, so its value would be lost; remove `exclude`, or use another model"
+    written = info.serialization_alias or field.name
+    if written not in _accepted_keys(field, info):
+        return f"is written as {written!r}, but not read under that name; give it one `alias` for both directions"
+    if _has_serializer(field):
+        return ""
+    for cls in _classes_in(field.annotation):
+        if issubclass(cls, SECRET_TYPES):
+            return "would be written as asterisks; use a plain type, and encrypt the value or list it in `sensitive`"
+        if not _is_pydantic_type(cls):
+            return f"has the type {cls.__name__}, which Pydantic cannot write as JSON; add a serializer and a validator"
+    return ""
+
+
+def _accepted_keys(field: PayloadField, info: FieldInfo) -> list[object]:
+    alias, config = info.validation_alias, field.owner.model_config
+    aliases = alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias]
+    is_read_by_name = alias is None or config.get("validate_by_name") or config.get("populate_by_name")
+    return [*aliases, field.name] if is_read_by_name else [*aliases]
+
+
+def _has_serializer(field: PayloadField) -> bool:
+    decorators = field.owner.__pydantic_decorators__
+    names = {name for decorator in decorators.field_serializers.values() for name in decorator.info.fields}
+    return bool(decorators.model_serializers or names & {field.name, "*"})
+
+
+@cache
+def _is_pydantic_type(cls: type) -> bool:
+    if cls in {Callable, type} or issubclass(cls, Message | msgspec.Struct):
+        return False
+    if is_model(cls) or cls.__module__ in {"builtins", "types", "typing"}:
+        return True
+    try:
+        pydantic.TypeAdapter(cls)
+    except pydantic.PydanticSchemaGenerationError:
+        return False
+    return True
+
+
+def _msgspec_problem(field: PayloadField) -> str:
+    if issubclass(field.owner, msgspec.Struct) and field.owner.__struct_config__.forbid_unknown_fields:
+        return "is in a struct that would refuse the fields of a newer release; remove `forbid_unknown_fields`"
+    if isinstance(field.annotation, dataclasses.InitVar):
+        return "is an `InitVar`, whose value is not kept; make it an ordinary field"
+    try:
+        msgspec.json.Decoder(field.annotation)
+    except NameError:
+        return ""
+    except TypeError as error:
+        return f"cannot be read from JSON ({error}); use a Pydantic model"
+    for cls in _classes_in(field.annotation):
+        if not _is_msgspec_type(cls):
+            return f"has the type {cls.__name__}, which cannot be read from JSON here; use a Pydantic model"
+    return ""
+
+
+@cache
+def _is_msgspec_type(cls: type) -> bool:
+    if is_model(cls) or issubclass(cls, Message) or cls is object or cls.__module__ in {"types", "typing"}:
+        return True
+    return not isinstance(msgspec.inspect.type_info(cls), msgspec.inspect.CustomType)
+
+
+def field_values(model: Any) -> dict[str, Any]:
+    """Return the values of a model's fields by name. Those of a Pydantic model include its extra fields."""
+    if isinstance(model, pydantic.BaseModel):
+        return {name: getattr(model, name) for name in type(model).model_fields} | (model.model_extra or {})
+    if isinstance(model, msgspec.Struct):
+        return msgspec.structs.asdict(model)
+    return {field.name: getattr(model, field.name) for field in dataclasses.fields(model)}
