@@ -66,7 +66,7 @@ def _annotations_of(model: type[Any]) -> Mapping[str, Any]:
     return {}
 
 
-def _classes_in(annotation: Any) -> Iterator[type]:
+def _classes_in(annotation: Any) -> Iterator[Any]:
     """Yield the classes in an annotation, except those that have a Pydantic serializer or schema of their own."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
@@ -93,10 +93,10 @@ def _pydantic_problem(field: PayloadField) -> str:
     if _has_serializer(field):
         return ""
     for cls in _classes_in(field.annotation):
-        if issubclass(cls, SECRET_TYPES):
-            return "would be written as asterisks; use a plain type, and encrypt the value or list it in `sensitive`"
         if not _is_pydantic_type(cls):
             return f"has the type {cls.__name__}, which Pydantic cannot write as JSON; add a serializer and a validator"
+        if issubclass(cls, SECRET_TYPES):
+            return "would be written as asterisks; use a plain type, and encrypt the value or list it in `sensitive`"
     return ""
 
 

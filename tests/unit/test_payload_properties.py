@@ -45,7 +45,7 @@ RISKY = [
     Shape(float, st.sampled_from([math.inf, -math.inf, math.nan])),
     Shape(bytes, st.binary(max_size=3)),
     Shape(pydantic.SecretStr, st.builds(pydantic.SecretStr, st.text(max_size=3))),
-    Shape(Any, st.one_of(shape.values for shape in ORDINARY)),
+    Shape(Any, st.one_of([shape.values for shape in ORDINARY])),
     Shape(str | UUID, st.text(max_size=3) | st.uuids()),
     Shape(int | float, st.integers() | st.floats()),
 ]

@@ -15,7 +15,7 @@ import msgspec
 import pydantic
 import pytest
 from google.protobuf.duration_pb2 import Duration
-from google.protobuf.type_pb2 import Field
+from google.protobuf.type_pb2 import Field, Option
 from pydantic import BaseModel, ConfigDict
 
 from dockyard.errors import InvalidRequestError, UnknownContractError
@@ -190,7 +190,7 @@ def test_computed_fields_own_serializers_and_mixed_libraries_are_accepted() -> N
 def test_unknown_fields_are_ignored_even_if_the_model_forbids_them() -> None:
     assert Codec(Priced).decode(b'{"price": 7, "pin": "1", "note": "new"}').price == 7
     new_field = {"number": 3, "note": "new", "options": [{"name": "a", "note": "new"}]}
-    assert Codec(Field).from_json(new_field) == Field(number=3, options=[{"name": "a"}])
+    assert Codec(Field).from_json(new_field) == Field(number=3, options=[Option(name="a")])
 
 
 def test_unknown_enum_value_of_a_protobuf_message_does_not_become_the_default() -> None:

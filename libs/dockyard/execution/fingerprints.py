@@ -20,7 +20,7 @@ import pydantic
 from google.protobuf.message import Message
 
 from dockyard.payload_types import SECRET_TYPES, field_values, is_model
-from dockyard.runtime.request_context import ClientKey
+from dockyard.runtime.caller import ClientKey
 
 DIGEST_BYTES = 32
 EXACT = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
@@ -115,7 +115,8 @@ def _scalar_meaning(value: Any) -> Any:
 
 
 def _model_meaning(model: Any) -> dict[str, Any]:
-    defaults, meaning = _defaults_of(type(model)), {}
+    cls: type = type(model)
+    defaults, meaning = _defaults_of(cls), {}
     for name, value in sorted(field_values(model).items()):
         item = _meaning(value)
         if name not in defaults or not (_is_generated(model, name, item) or item == _meaning(defaults[name]())):

@@ -33,12 +33,12 @@ from dockyard.http.problem_details import (
     problem_response,
 )
 from dockyard.runtime import lag_registry, progress
+from dockyard.runtime.caller import ClientKey
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import (
     BACKGROUND_CONTEXT,
     PRIORITY_HEADER,
     REQUEST_CONTEXT_EXTENSION,
-    ClientKey,
     Priority,
     RequestContext,
     parse_priority,

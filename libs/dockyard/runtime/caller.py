@@ -41,3 +41,15 @@ class Caller:
     def own_key(self, key: str) -> str:
         """Return the form in which an idempotency key of this caller is stored. It differs for every caller."""
         return hashlib.sha256(f"{self.id}\0{key}".encode()).hexdigest()[:40]
+
+
+class ClientKey(str):
+    """An idempotency key that knows the HTTP request which carried it.
+
+    Attributes:
+        http_digest: The SHA-256 digest of the request's method, path, query and body.
+        first_uses: For each operation that has been given this key, the fingerprint of the first request.
+    """
+
+    http_digest: bytes
+    first_uses: dict[str, bytes]

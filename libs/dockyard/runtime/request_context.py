@@ -121,18 +121,6 @@ def set_request_context(context: RequestContext) -> None:
     _current.set(context)
 
 
-class ClientKey(str):
-    """An idempotency key that knows the HTTP request which carried it.
-
-    Attributes:
-        http_digest: The SHA-256 digest of the request's method, path, query and body.
-        first_uses: For each operation that has been given this key, the fingerprint of the first request.
-    """
-
-    http_digest: bytes
-    first_uses: dict[str, bytes]
-
-
 def callers_key(key: str) -> str:
     """Return the form in which the current caller's idempotency key is stored, so that callers do not share keys."""
     caller = current_request().caller

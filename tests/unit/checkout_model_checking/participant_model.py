@@ -129,7 +129,7 @@ def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[C
     """
     if state.prepared is not None:
         return [(state, DONE)]
-    claim, _ = _claim(state, Operation.DO, ExecutionMode.PREPARE, behaviour)
+    claim, _ = _claim(state, Operation.DO, behaviour)
     results = _execute(state, Operation.DO, ExecutionMode.PREPARE, behaviour)
     if known_result(claim) is not None:
         return results
