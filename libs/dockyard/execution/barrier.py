@@ -178,8 +178,9 @@ def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:
     """Return whether a request repeats the one that has claimed its key, and does not reuse the key for another."""
     if request.key.operation is not Operation.DO:  # A participant ends a hold without knowing all about its request.
         return request.fingerprint.matches(row.fingerprint)
-    is_same_call = (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
-    return is_same_call and (request.is_saga_step or request.fingerprint.matches(row.fingerprint))
+    if request.is_saga_step:
+        return (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
+    return request.mode is row.mode and request.fingerprint.matches(row.fingerprint)
 
 
 def do_key(key: BarrierKey) -> BarrierKey:

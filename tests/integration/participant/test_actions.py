@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from dockyard import Action, ExecutionMode, InvalidRequestError, RejectedError, Service, Transaction
-from dockyard.errors import IdempotencyKeyReusedError, InDoubtError, StartupError
+from dockyard.errors import IdempotencyKeyReusedError, InDoubtError, StartupError, UnknownContractError
 from dockyard.execution.barrier import Operation
 from dockyard.messaging.publisher import Publisher
 from dockyard.participant.action_command import ActionCommand
@@ -266,9 +266,9 @@ async def test_commit_of_a_prepared_transaction_wakes_the_outbox_relay(
 
 async def test_missing_handlers_are_named_in_the_error(hotels: RunningService) -> None:
     await hotels.execute(BLOCK, "t1", Rooms())
-    with pytest.raises(InvalidRequestError, match=r"declare it with @block\.compensate"):
+    with pytest.raises(UnknownContractError, match=r"declare it with @block\.compensate"):
         await hotels.execute(BLOCK, "t1", None, UNDO)
-    with pytest.raises(InvalidRequestError, match=r"declare it with @block\.try_"):
+    with pytest.raises(UnknownContractError, match=r"declare it with @block\.try_"):
         await hotels.execute(BLOCK, "t2", Rooms(), mode=HOLD)
 
 
@@ -280,8 +280,8 @@ async def test_grpc_returns_the_encoded_result_and_names_an_unknown_action(hotel
         )
 
     assert RESERVE.result_codec.decode(done.result) == Reservation("alpha", 1, 9)
-    assert summarise(refused) == "invalid-request"
-    assert refused.rejection.message == "hotels has no action upgrade; its actions are: block, reserve"
+    assert summarise(refused) == "fault unknown-contract"
+    assert refused.fault.message == "hotels has no action upgrade; its actions are: block, reserve"
 
 
 async def test_wrong_declarations_fail_before_the_service_starts(hotels_url: str) -> None:
@@ -315,11 +315,11 @@ async def test_trail_names_the_step_and_shows_an_empty_compensation(hotels: Runn
     }
 
 
-async def test_action_without_a_needed_compensation_is_rejected_before_it_runs(hotels: RunningService) -> None:
+async def test_action_without_a_needed_compensation_does_not_run(hotels: RunningService) -> None:
     commands = [make_command(action, Rooms(), "t1", needs_compensation=True) for action in (BLOCK, RESERVE)]
     async with hotels.grpc("internal") as channel:
         blocked, reserved = await send_batch(channel, *commands)
 
-    assert "@block.compensate, or pass `compensate=False`" in blocked.rejection.message
+    assert "@block.compensate, or pass `compensate=False`" in blocked.fault.message
     assert reserved.HasField("result")
     assert await phases(hotels) == ["act"]

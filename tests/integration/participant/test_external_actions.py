@@ -65,7 +65,7 @@ class Replica:
         """Send a command, and return "done", "nothing" if the action was not in effect, or the error code."""
         request = Application(name) if operation is DO else None
         (outcome,) = await together(
-            self.running.execute(APPLY, trip, request, operation, mode=mode, coordinator="trips")
+            self.running.execute(APPLY, trip, request, operation, mode=mode, coordinator="trips", is_saga_step=True)
         )
         return "nothing" if outcome is None else describe(outcome)
 
@@ -138,7 +138,7 @@ async def test_an_action_needs_only_its_function(url: str) -> None:
         for error in await together(
             notify.undo("key:k"), running.execute(notify.action, "t1", Application(), mode=RESERVE)
         ):
-            assert describe(error) == "invalid-request" and "declare it with @notify." in error.message
+            assert describe(error) == "unknown-contract" and "declare it with @notify." in error.message
     notify.try_(notify.function)
     with pytest.raises(StartupError, match=r"@notify\.confirm and @notify\.cancel"):
         async with run_service(service, url):
@@ -158,11 +158,11 @@ async def test_duplicates_share_one_call_that_outlives_its_caller(visas: Replica
         await visas.wait_for_calls("apply")
         first.cancel()
     assert (await visas.journal(), await visas.leftovers()) == (["applying"], ["call"])
-    apply = partial(visas.running.execute, APPLY, "t1", Application(), coordinator="trips")
-    duplicates = asyncio.gather(*(apply() for _ in range(3)))
-    assert await visas.send(name="bob") == "idempotency-key-reused"
+    apply = partial(visas.running.execute, APPLY, "t1", coordinator="trips", is_saga_step=True)
+    duplicates = asyncio.gather(*(apply(Application(name)) for name in ("ada", "ada", "bob")))
+    assert await visas.send(mode=RESERVE) == "idempotency-key-reused"
     consulate.gate.set()
-    assert [*await duplicates, await apply()] == [Visa("ada-t1")] * 4
+    assert [*await duplicates, await apply(Application())] == [Visa("ada-t1")] * 4
     assert (consulate.call_names, await visas.journal()) == (["apply"], ["applying", "granted immediate"])
     assert await visas.leftovers() == []
 
@@ -216,7 +216,7 @@ async def test_every_error_after_the_intent_is_in_doubt(visas: Replica, error: E
     visas.consulate.errors_before.append(error)
     with pytest.raises(InDoubtError):
         await visas.apply(Application(), transaction_id="t1")
-    assert await visas.send() == "done"
+    assert await visas.apply(Application(), transaction_id="t1") == Visa("ada-t1")
 
 
 async def test_a_function_that_hangs_is_cancelled(url: str, consulate: Consulate) -> None:
@@ -249,7 +249,11 @@ async def test_a_failing_hook_affects_only_its_own_command(visas: Replica, consu
     ]
     assert [len(await visas.journal(name)) for name in names] == [2, 0, 0, 1, 2]
     assert (len(consulate.calls), await visas.leftovers()) == (3, ["call"])
-    assert [await visas.send(trip="invalid"), await visas.send(name="banned", trip="banned")] == ["done", "banned"]
+    retries = (
+        visas.apply(Application(), transaction_id="invalid"),
+        visas.apply(Application("banned"), transaction_id="banned"),
+    )
+    assert list(map(describe, await together(*retries))) == ["done", "banned"]
 
 
 @every_mode

@@ -6,15 +6,15 @@ MUTANTS = (
     Mutant(
         "the retry of a step must repeat its request",
         "libs/dockyard/execution/barrier.py",
-        "(request.is_saga_step or request.fingerprint",
-        "(request.fingerprint",
+        "if request.is_saga_step:",
+        "if False:",
         ("tests/integration/coordinator/test_unstored_rejections.py::test_changed_retry_gets_the_first_result",),
     ),
     Mutant(
         "a step's key is accepted for another call",
         "libs/dockyard/execution/barrier.py",
-        "return is_same_call and (",
-        "return (",
+        "== (row.action, row.mode, row.coordinator)",
+        "!= ()",
         ("tests/conformance/test_barrier.py::test_saga_step_is_identified_by_its_key_and_call",),
     ),
     Mutant(
