@@ -148,6 +148,7 @@ class Deployment:
         first = await self.buy(cents)
         self.sales[cents] = first
         assert await self.buy(cents) == first
+        next(self._front_doors)  # The next sale starts at the other replica.
 
     @asynccontextmanager
     async def under_load(self) -> AsyncIterator[None]:
