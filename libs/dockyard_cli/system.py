@@ -23,6 +23,8 @@ T = TypeVar("T")
 HOST = "127.0.0.1"
 """The address on which a local platform listens."""
 FILE_NAME = "dockyard.toml"
+# The contracts that `dockyard check` compares with, in the same directory.
+SNAPSHOT_FILE_NAME = "dockyard-contracts.json"
 # Names the file directly, so that commands work from any directory.
 FILE_ENV = "DOCKYARD_SYSTEM"
 DEFAULT_CONTRACTS = "contracts"

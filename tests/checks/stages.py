@@ -57,6 +57,7 @@ def _run_marked(marker: str) -> str:
 
 INSTALL_HELM = f"command -v helm >/dev/null || {_install_if(MICROMAMBA, '.venv/helm/bin/helm')}"
 INSTALL_CLUSTERS = f"make .venv/servers/patroni/bin/patroni && {_install_if(JAVA, 'install-cassandra')}"
+CHECK = ".venv/bin/dockyard check"
 SIMULATE = f"{PARALLEL_PYTEST} --quiet tests/simulation/saga_fault_seed_sweep.py"
 
 SETUP = Stage("setup", "Install the development tools", "make setup")
@@ -66,6 +67,11 @@ CI_STAGES = (
     Stage("lint", "Formatting and lint rules", "make lint"),
     Stage("arch", "The import contracts", "make arch"),
     Stage("proto", "Stale stubs, lint errors and breaking changes in proto/", "make proto-check"),
+    Stage(
+        "contracts",
+        "Incompatible changes and missing migrations in the shop and the travel example",
+        f"{CHECK} && DOCKYARD_SYSTEM=examples/travel/dockyard.toml {CHECK}",
+    ),
     Stage(
         "workflows",
         "The GitHub Actions workflows",

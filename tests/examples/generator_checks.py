@@ -91,11 +91,13 @@ def follow_the_readme(project: Project) -> None:
 
 
 def add_a_participant(project: Project) -> None:
-    (generate,), (format_code, restart, request), (trace, test), _ = read_commands(HOW_TO)
+    (generate,), (accept, format_code, restart, request), (trace, test), _ = read_commands(HOW_TO)
     printed = project.run(generate)
     assert read_blocks(HOW_TO, "text")[0] in printed
     check_deployment_files(project.directory, "loyalty")
     project.add_step(printed)
+    assert "step reserve-loyalty was added" in project.run("! dockyard check")
+    project.run(accept)
     project.run(format_code)
     # The system that is still running cannot load the new service, and must say so.
     for command in ("dockyard up --detach", "dockyard restart"):
@@ -132,7 +134,7 @@ def add_a_coordinator_and_grpc(project: Project) -> None:
     assert stubs
     for path in stubs:
         path.unlink()
-    project.run("make proto fmt check")
+    project.run("make proto fmt && dockyard check --accept && make check")
     assert {path: path.read_text() for path in stubs} == stubs
     project.run("pytest tests/test_{rentals,bikes,name_of*}.py -k 'not crash and not TestReserve'")
 

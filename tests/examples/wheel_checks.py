@@ -32,6 +32,10 @@ def test_the_vendored_wheel_has_the_files_of_the_built_one(project: UserShell) -
     assert read(vendored) == read(ROOT / "dist" / vendored.name)
 
 
+def test_the_generated_project_passes_its_check(project: UserShell) -> None:
+    assert "The contracts match" in project.run("dockyard check")
+
+
 def test_the_generated_project_books_rejects_and_recovers(project: UserShell) -> None:
     output = project.run("pytest --quiet -k 'confirmed_or_rejected or migrations or after-write:PivotDecided'")
     assert re.search(r"^\d+ passed, \d+ deselected in ", output, re.MULTILINE)

@@ -80,6 +80,11 @@ class EventCodec:
             names = sorted(schema.name for schema, _ in self._by_class.values())
             raise ValueError(f"the events of an aggregate need distinct names, not {names}")
 
+    def get_class(self, name: str) -> type:
+        """Return the class of the events that are stored under a name."""
+        event_class: type = self._by_name[name][1].type
+        return event_class
+
     def __contains__(self, event_class: type) -> bool:
         return event_class in self._by_class
 

@@ -143,6 +143,11 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         return load
 
     @property
+    def has_tcc(self) -> bool:
+        """True if the action has the try, confirm and cancel phases of TCC."""
+        return all(phase in self._handlers for phase in TCC_PHASES)
+
+    @property
     def missing_compensation(self) -> str | None:
         """The decorator that would declare the action's compensation, or None if it has one."""
         return None if Phase.COMPENSATE in self._handlers else self._decorator_name(Phase.COMPENSATE)

@@ -140,6 +140,11 @@ class CommandHandler(Generic[RequestT, ResultT]):
             finally:
                 del self._in_progress[key]
 
+    @property
+    def result_type(self) -> Any:
+        """The type of the result that is stored for retries."""
+        return self._result_codec.type
+
     def prefetch(self, load: PrefetchFunction[RequestT]) -> PrefetchFunction[RequestT]:
         """Declare `async def load(tx, requests)`, which loads the rows of a whole group with one query.
 

@@ -119,6 +119,11 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         """The decorator that would declare the action's compensation, or None if it has one."""
         return None
 
+    @property
+    def has_tcc(self) -> bool:
+        """True if the action has the try, confirm and cancel phases of TCC."""
+        return False
+
     def start(self, context: ServiceContext) -> None:
         """Add the action to the participant runtime of one run. The service calls this at startup."""
         context.get(ParticipantRuntime).add_action(self)

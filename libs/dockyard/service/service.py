@@ -68,6 +68,7 @@ from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga.admin.http_api import transaction_router
 from dockyard.saga.admin.types import TransactionSource
 from dockyard.saga.builder import Saga
+from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
@@ -154,6 +155,8 @@ class Service(Generic[S]):
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
         self._actions: dict[str, RegisteredAction[Any, Any]] = {}
         self._handler_names: set[str] = set()
+        self._commands: list[CommandHandler[Any, Any]] = []
+        self._sagas: list[CompiledSaga] = []
         self._context: ServiceContext | None = None
         self.choreography_rules: Sequence[Rule] = ()
         self._messaging = ServiceMessaging(name)
@@ -333,6 +336,7 @@ class Service(Generic[S]):
                 reject_concurrent=reject_concurrent,
             )
             self._reserve_name(command.name)
+            self._commands.append(command)
             self.resource(command.start)
             return command
 
@@ -367,7 +371,23 @@ class Service(Generic[S]):
         self.add_servicer(
             COORDINATOR_SERVICE, lambda: OutcomeServicer(running().outcomes), add_CoordinatorServiceServicer_to_server
         )
+        self._sagas += compiled.values()
         return Coordinator(compiled, running)
+
+    @property
+    def declared_actions(self) -> Sequence[RegisteredAction[Any, Any]]:
+        """The actions that the service implements, for `dockyard check`."""
+        return tuple(self._actions.values())
+
+    @property
+    def declared_commands(self) -> Sequence[CommandHandler[Any, Any]]:
+        """The service's commands, for `dockyard check`."""
+        return tuple(self._commands)
+
+    @property
+    def declared_sagas(self) -> Sequence[CompiledSaga]:
+        """The versions and variants of the sagas that the service coordinates, for `dockyard check`."""
+        return tuple(self._sagas)
 
     @property
     def published_topics(self) -> Sequence[Topic]:

@@ -105,11 +105,14 @@ def _describe_field(field: FieldDescriptor, schemas: dict[str, Schema]) -> Schem
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         key, value = field.message_type.fields
         schema = {"type": "object", "additionalProperties": _describe_value(value, schemas)}
-        type_name = f"map<{_type_name(key)}, {_type_name(value)}>"
+        type_name = f"map<{protobuf_type_name(key)}, {protobuf_type_name(value)}>"
     elif field.is_repeated:
-        schema, type_name = {"type": "array", "items": _describe_value(field, schemas)}, f"repeated {_type_name(field)}"
+        schema, type_name = (
+            {"type": "array", "items": _describe_value(field, schemas)},
+            f"repeated {protobuf_type_name(field)}",
+        )
     else:
-        schema, type_name = _describe_value(field, schemas), _type_name(field)
+        schema, type_name = _describe_value(field, schemas), protobuf_type_name(field)
     # Draft 7 ignores keywords next to a reference.
     schema = {"allOf": [schema]} if "$ref" in schema else schema
     return schema | {"x-protobuf-number": field.number, "x-protobuf-type": type_name}
@@ -121,10 +124,11 @@ def _describe_value(field: FieldDescriptor, schemas: dict[str, Schema]) -> Schem
     if field.enum_type is not None:
         numbers = {value.name: value.number for value in field.enum_type.values}
         return {"type": "string", "enum": list(numbers), "x-protobuf-values": numbers}
-    return PROTOBUF_SCALARS.get(_type_name(field), {"type": "integer"})
+    return PROTOBUF_SCALARS.get(protobuf_type_name(field), {"type": "integer"})
 
 
-def _type_name(field: FieldDescriptor) -> str:
+def protobuf_type_name(field: FieldDescriptor) -> str:
+    """Return the type of a field's values as a .proto file writes it, such as `int64`."""
     if named := field.message_type or field.enum_type:
         return str(named.full_name)
     kinds = FieldDescriptorProto.Type

@@ -14,7 +14,7 @@ from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.saga_step import SagaStepEdit, describe_step
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
 from dockyard_cli.options_and_output import JsonOption, print_line, print_result
-from dockyard_cli.system import System, SystemFileError, describe_missing_file, find_file
+from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError, describe_missing_file, find_file
 
 
 def register(app: typer.Typer) -> None:
@@ -91,6 +91,7 @@ def _describe_next_steps(name: str, caller: str, step: SagaStepEdit | None) -> I
         yield f"Add this import to {module}, and this step before the pivot of {step.saga}:"
         yield from ("", f"    {step.import_line}", f"    {step.step_line}", "")
         yield "If instances of the saga may be unfinished, add the step in a new version of the saga instead."
+    yield f"Then run `dockyard check --accept`, which adds the new contracts to {SNAPSHOT_FILE_NAME}."
     yield "If you started the system with `dockyard up`, stop it with `dockyard down` and start it again."
 
 

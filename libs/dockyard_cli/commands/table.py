@@ -58,6 +58,9 @@ BUILTIN_COMMANDS = {
     ],
     "Test and measure": [Command("fault", f"{_PACKAGE}.fault", "Kill, freeze or slow a local service.")],
     "Prepare a deployment": [
+        Command(
+            "check", f"{_PACKAGE}.check", "Find changes that would break a rolling deployment, and missing migrations."
+        ),
         Command("migrate", f"{_PACKAGE}.migrate", "Generate a service's database migration."),
         Command("deploy", f"{_PACKAGE}.deploy", "Generate the Compose and Kubernetes files from dockyard.toml."),
         Command("secrets", f"{_PACKAGE}.deploy", "Generate a deployment's passwords, keys and certificates."),

@@ -9,11 +9,13 @@ from dockyard_cli.deployment import create_deployment
 from dockyard_cli.generator.files import GeneratorError, check_absent, render, undo_on_error, write_files
 from dockyard_cli.generator.framework import REQUIREMENTS_FILES, Framework
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, render_contracts_package
-from dockyard_cli.system import FILE_NAME, System, default_name
+from dockyard_cli.system import FILE_NAME, SNAPSHOT_FILE_NAME, System, default_name
 
 # The template of each file that belongs to no service.
 TEMPLATES = {
     **{name: name for name in (FILE_NAME, "README.md", "Makefile", "pyproject.toml", *REQUIREMENTS_FILES)},
+    # The output of `dockyard check --accept` in a new project. A test compares them.
+    SNAPSHOT_FILE_NAME: SNAPSHOT_FILE_NAME,
     "services/invariants.py": "services/invariants.py",
     ".gitignore": "gitignore",
     ".github/workflows/ci.yml": "workflow.yml",

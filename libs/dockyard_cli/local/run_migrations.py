@@ -29,17 +29,17 @@ async def migrate_or_exit(system: System, name: str, url: str, home: str) -> boo
     except SystemFileError as error:
         sys.exit(str(error))
     except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
-        sys.exit(f"{name} cannot be imported: {_describe(error, system)}")
+        sys.exit(f"{name} cannot be imported: {describe_error(error, system)}")
     try:
         require_migrations(name, directory)
         return await migrate(url, directory)
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         if home and isinstance(error, SchemaMismatchError):
             sys.exit(f"{error}. To start again without data, delete {home}, or choose another directory with --home")
-        sys.exit(f"the schema of {name} could not be migrated: {_describe(error, system)}")
+        sys.exit(f"the schema of {name} could not be migrated: {describe_error(error, system)}")
 
 
-def _describe(error: Exception, system: System) -> str:
+def describe_error(error: Exception, system: System) -> str:
     """Describe an error in one line, which ends with the innermost place in the system's own code, if there is one."""
     if isinstance(error, SyntaxError) and error.filename:
         return f"{type(error).__name__}: {error.msg} (in {error.filename}, line {error.lineno})"

@@ -14,7 +14,7 @@ from dockyard_cli.generator.files import GeneratorError
 from dockyard_cli.generator.framework import Framework, vendor_framework
 from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
-from dockyard_cli.system import System
+from dockyard_cli.system import SNAPSHOT_FILE_NAME, System
 from tests.architecture.source_files import ROOT
 from tests.examples.travel_copy import copy_travel
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
@@ -53,6 +53,12 @@ def test_project_pins_its_dependencies_and_vendors_the_framework(file: Path) -> 
     # A direct dependency, an indirect one, one of a dependency's extra, and one of each of the framework's extras.
     assert all(pins[name] == version(name) for name in ("fastapi", "anyio", "greenlet", "pytest", "python-multipart"))
     assert not pins.keys() & {"dockyard", "hypothesis"}
+
+
+def test_project_has_the_snapshot_of_its_contracts(file: Path, pristine: Path) -> None:
+    """After a change to the templates, copy the accepted snapshot of a new project to the snapshot's template."""
+    result = run_json("check", "--accept", "--no-database", DOCKYARD_SYSTEM=str(file))
+    assert Path(result["snapshot"]).read_text() == (pristine / SNAPSHOT_FILE_NAME).read_text()
 
 
 @pytest.mark.parametrize("configuration", ["the project's", "this repository's"])

@@ -138,6 +138,11 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         return load
 
     @property
+    def has_tcc(self) -> bool:
+        """True if the action has the try, confirm and cancel phases of TCC."""
+        return all(kind in self._functions.by_kind for kind in TCC_KINDS)
+
+    @property
     def missing_compensation(self) -> str | None:
         """The decorator that would declare the action's compensation, or None if it has one."""
         return (

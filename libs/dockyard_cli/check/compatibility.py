@@ -1,0 +1,176 @@
+"""The rules that decide which changes to a system's contracts are compatible, and the remedies for the others."""
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import TypeVar
+
+from dockyard.saga.description import find_differences
+from dockyard_cli.check.contracts import (
+    ActionContract,
+    Payload,
+    SagaContract,
+    ServiceContracts,
+    StoredEventContract,
+    SystemContracts,
+    TopicContract,
+)
+from dockyard_cli.check.findings import CheckFinding
+from dockyard_cli.check.payload_changes import ChangeKind, find_payload_changes
+
+T = TypeVar("T")
+
+Findings = Iterator[CheckFinding]
+# The remedy for each kind of change that is incompatible in one use of a payload.
+Remedies = Mapping[ChangeKind, str]
+
+READERS_FIRST = "older replicas cannot read the new values, so deploy this change everywhere before any code writes one"
+KEEP_NUMBER = "restore the number, and never reuse one"
+
+
+def _list_remedies(otherwise: str) -> dict[ChangeKind, str]:
+    """Return the remedies for a payload that old and new replicas both write and read."""
+    return {
+        ChangeKind.REQUIRED: f"give the field a default, or {otherwise}",
+        ChangeKind.REMOVED: f"keep the field, with a default, until no deployed release reads it, or {otherwise}",
+        ChangeKind.RENAMED: f"keep the old name, if need be as an alias, or {otherwise}",
+        ChangeKind.RETYPED: f"restore the type and add a new field with a default, or {otherwise}",
+        ChangeKind.NARROWED: f"keep accepting the values that exist, and check new ones in your code, or {otherwise}",
+        ChangeKind.WIDENED: f"{READERS_FIRST}, or {otherwise}",
+        ChangeKind.OMITTED_DEFAULT_CHANGED: f"restore the default, which `omit_defaults` leaves out, or {otherwise}",
+    }
+
+
+_NEW_VERSION = "declare a new version of the saga"
+_UPCAST = "raise the event's version and add an upcaster: `@event(NAME, version=..., upcasters=...)`"
+# Protobuf is sent and stored in its binary form, which has numbers. A saga's log has its JSON form, which has names.
+_BINARY = {ChangeKind.PROTOBUF_RENUMBERED: KEEP_NUMBER}
+_LOGGED = {
+    ChangeKind.PROTOBUF_RENAMED: "keep the old name, under which sagas store the field",
+    ChangeKind.PROTOBUF_VALUE_ADDED: READERS_FIRST,
+}
+REQUEST_REMEDIES = _list_remedies("add a new action") | _BINARY
+RESULT_REMEDIES = REQUEST_REMEDIES | _LOGGED
+COMMAND_REMEDIES = _list_remedies("add a new command for a new endpoint") | _BINARY
+PUBLISHED_EVENT_REMEDIES = _list_remedies("add a new event type") | _BINARY
+SAGA_REMEDIES = _list_remedies(_NEW_VERSION) | _LOGGED
+# A wider type is compatible here: an older replica reports the aggregate as unavailable, as it does for a new version.
+STORED_EVENT_REMEDIES = {
+    ChangeKind.REQUIRED: f"give the field a default, or {_UPCAST}",
+    ChangeKind.DEFAULT_CHANGED: f"restore the default, which events from before the field get, or {_UPCAST}",
+    ChangeKind.OMITTED_DEFAULT_CHANGED: f"restore the default, or {_UPCAST}",
+    ChangeKind.REMOVED: _UPCAST,
+    ChangeKind.RENAMED: _UPCAST,
+    ChangeKind.RETYPED: _UPCAST,
+    ChangeKind.NARROWED: _UPCAST,
+    ChangeKind.PROTOBUF_RENAMED: _UPCAST,
+}
+
+# The remedy for the removal of each kind of contract. A rename is a removal and an addition.
+REMOVAL_REMEDIES = {
+    "action": "keep it under this name until no saga can call or compensate it",
+    "command": (
+        "if you renamed it, keep the old name with `name=`, or a client's retry runs it a second time;"
+        " otherwise keep it until no client retries it"
+    ),
+    "saga": "keep passing this version to `service.coordinator` until `dockyard tx list` shows none of its sagas",
+    "aggregate": "keep the class, because its events are stored; if you renamed it, keep the old name with `name=`",
+    "stored event": (
+        "keep its class in the aggregate's `events`; if you renamed the class, keep the old name with `@event(NAME)`"
+    ),
+    "topic": "keep it under this name until no release publishes to it, and its subscribers have no lag",
+    "event": "keep the type under this name until no release publishes it, and the subscribers have no lag",
+    "publisher": "keep it in `publishers` until the subscribers have no lag, or they never read its last events",
+    "subscriber": "keep it in `subscribers` until it has no lag, or the events that it has not read are purged",
+}
+
+
+def find_changes(old: SystemContracts, new: SystemContracts) -> list[CheckFinding]:
+    """Return every change from the accepted contracts to the current ones. An incompatible one has a remedy."""
+    findings: list[CheckFinding] = []
+    for name in sorted(old.services.keys() | new.services.keys()):
+        before, after = (system.services.get(name, ServiceContracts()) for system in (old, new))
+        findings += _compare_each(f"{name}: ", "action", before.actions, after.actions, _compare_action)
+        compare_result = partial(_compare_payload, remedies=COMMAND_REMEDIES, part="result")
+        findings += _compare_each(f"{name}: ", "command", before.commands, after.commands, compare_result)
+        findings += _compare_each(f"{name}: ", "saga", before.sagas, after.sagas, _compare_saga)
+        findings += _compare_each(f"{name}: ", "aggregate", before.aggregates, after.aggregates, _compare_aggregate)
+    return [*findings, *_compare_each("", "topic", old.topics, new.topics, _compare_topic)]
+
+
+def _compare_each(
+    prefix: str, noun: str, old: Mapping[str, T], new: Mapping[str, T], compare: Callable[[str, T, T], Findings]
+) -> Findings:
+    for name in sorted(old.keys() | new.keys()):
+        subject = f"{prefix}{noun} {name}"
+        if name not in new:
+            yield CheckFinding(subject, "it was removed or renamed", REMOVAL_REMEDIES[noun])
+        elif name not in old:
+            yield CheckFinding(subject, "it was added")
+        else:
+            yield from compare(subject, old[name], new[name])
+
+
+def _compare_payload(subject: str, old: Payload, new: Payload, *, remedies: Remedies, part: str = "") -> Findings:
+    for change in find_payload_changes(old, new):
+        yield CheckFinding(f"{subject}: {part}" if part else subject, change.text, remedies.get(change.kind, ""))
+
+
+def _compare_action(subject: str, old: ActionContract, new: ActionContract) -> Findings:
+    yield from _compare_payload(subject, old.request, new.request, remedies=REQUEST_REMEDIES, part="request")
+    yield from _compare_payload(subject, old.result, new.result, remedies=RESULT_REMEDIES, part="result")
+    for phase, before, after in (
+        ("its compensation", old.has_compensation, new.has_compensation),
+        ("its support for TCC (try, confirm and cancel)", old.has_tcc, new.has_tcc),
+    ):
+        if before and not after:
+            yield CheckFinding(subject, f"{phase} was removed", "keep it until no transaction can need it")
+        elif after and not before:
+            yield CheckFinding(subject, f"{phase} was added")
+
+
+def _compare_saga(subject: str, old: SagaContract, new: SagaContract) -> Findings:
+    remedy = f"restore this version's steps, {_NEW_VERSION}, and pass both to `service.coordinator`"
+    for difference in find_differences(old.steps, new.steps):
+        yield CheckFinding(subject, difference, remedy)
+    yield from _compare_payload(subject, old.input, new.input, remedies=SAGA_REMEDIES, part="input")
+    for step in sorted(old.results.keys() & new.results.keys()):
+        remedies = RESULT_REMEDIES if step in new.requests else SAGA_REMEDIES
+        part = f"result of {step}"
+        yield from _compare_payload(subject, old.results[step], new.results[step], remedies=remedies, part=part)
+    for step in sorted(old.requests.keys() & new.requests.keys()):
+        part = f"request of {step}"
+        yield from _compare_payload(
+            subject, old.requests[step], new.requests[step], remedies=REQUEST_REMEDIES, part=part
+        )
+
+
+def _compare_aggregate(
+    subject: str, old: Mapping[str, StoredEventContract], new: Mapping[str, StoredEventContract]
+) -> Findings:
+    return _compare_each(f"{subject}: ", "stored event", old, new, _compare_stored_event)
+
+
+def _compare_stored_event(subject: str, old: StoredEventContract, new: StoredEventContract) -> Findings:
+    change = f"its version changed from {old.version} to {new.version}"
+    if new.version < old.version:
+        yield CheckFinding(subject, change, f"keep version {old.version}, or events of that version cannot be read")
+    elif new.version > old.version:
+        yield CheckFinding(subject, f"{change}, which the previous release cannot read after a rollback")
+    else:
+        yield from _compare_payload(subject, old.payload, new.payload, remedies=STORED_EVENT_REMEDIES)
+
+
+def _compare_topic(subject: str, old: TopicContract, new: TopicContract) -> Findings:
+    if old.partitions != new.partitions:
+        yield CheckFinding(
+            subject,
+            f"the number of partitions changed from {old.partitions} to {new.partitions}",
+            "restore it, or stop the publishers until the subscribers have no lag: a key's events would be reordered",
+        )
+    for noun, before, after in (
+        ("publisher", old.publishers, new.publishers),
+        ("subscriber", old.subscribers, new.subscribers),
+    ):
+        yield from _compare_each(f"{subject}: ", noun, dict.fromkeys(before), dict.fromkeys(after), lambda *_: iter(()))
+    compare_event = partial(_compare_payload, remedies=PUBLISHED_EVENT_REMEDIES)
+    yield from _compare_each(f"{subject}: ", "event", old.events, new.events, compare_event)

@@ -1,0 +1,78 @@
+"""The description of the contracts that an imported service declares."""
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any
+
+from dockyard import Aggregate, Service, Topic
+from dockyard.eventsourcing.aggregate import definition_of
+from dockyard.messaging.stream_partitioning import PARTITIONS
+from dockyard.saga.definition import RemoteCall, SagaPlan
+from dockyard.saga.description import describe_steps
+from dockyard_cli.check.contracts import (
+    ActionContract,
+    SagaContract,
+    ServiceContracts,
+    StoredEventContract,
+    TopicContract,
+)
+from dockyard_cli.check.shapes import describe_type
+
+
+def find_aggregates(base: type[Aggregate] = Aggregate) -> Iterator[type[Aggregate]]:
+    """Yield every aggregate class that this process has imported. A service need not declare the ones that it loads."""
+    for cls in base.__subclasses__():
+        if definition_of(cls).events.versions:
+            yield cls
+        yield from find_aggregates(cls)
+
+
+def describe_contracts(
+    service: Service[Any], aggregates: Iterable[type[Aggregate]], system_services: Collection[str]
+) -> ServiceContracts:
+    """Describe a service's actions, commands, sagas and aggregates."""
+    return ServiceContracts(
+        actions={
+            registered.action.name: ActionContract(
+                describe_type(registered.action.request_codec.type),
+                describe_type(registered.action.result_codec.type),
+                has_compensation=registered.missing_compensation is None,
+                has_tcc=registered.has_tcc,
+            )
+            for registered in service.declared_actions
+        },
+        commands={command.name: describe_type(command.result_type) for command in service.declared_commands},
+        sagas={
+            f"{saga.plan.name} v{saga.plan.version}": _describe_saga(saga.plan, system_services)
+            for saga in service.declared_sagas
+        },
+        aggregates={definition_of(cls).name: _describe_aggregate(cls) for cls in aggregates},
+    )
+
+
+def describe_topics(service: Service[Any]) -> dict[str, TopicContract]:
+    """Describe the topics that a service publishes to or consumes."""
+    return {topic.name: _describe_topic(topic) for topic in (*service.published_topics, *service.subscribed_events)}
+
+
+def _describe_saga(plan: SagaPlan, system_services: Collection[str]) -> SagaContract:
+    requests, results = {}, {}
+    for step in plan.steps:
+        if isinstance(step.do, RemoteCall):
+            if step.do.participant in system_services or step.do.build_request is None:
+                continue
+            requests[step.name] = describe_type(step.do.action.request_codec.type)
+        results[step.name] = describe_type(step.result_codec.type)
+    return SagaContract(describe_steps(plan), describe_type(plan.input_codec.type), results, requests)
+
+
+def _describe_aggregate(cls: type[Aggregate]) -> dict[str, StoredEventContract]:
+    events = definition_of(cls).events
+    return {
+        name: StoredEventContract(version, describe_type(events.get_class(name)))
+        for name, version in events.versions.items()
+    }
+
+
+def _describe_topic(topic: Topic) -> TopicContract:
+    events = {topic.codec(event_type).name: describe_type(event_type) for event_type in topic.events}
+    return TopicContract(tuple(sorted(topic.publishers)), tuple(sorted(topic.subscribers)), PARTITIONS, events)

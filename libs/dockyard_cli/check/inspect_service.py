@@ -1,0 +1,36 @@
+"""The child process of `dockyard_cli.check.inspection`, which imports one service and reports on it."""
+
+import asyncio
+import sys
+
+import msgspec
+
+from dockyard_cli.asyncapi.document import import_service
+from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
+from dockyard_cli.check.findings import CheckFinding
+from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
+from dockyard_cli.check.migrations import check_migrations
+from dockyard_cli.local.run_migrations import describe_error
+from dockyard_cli.system import SystemFileError
+
+
+def _inspect(task: InspectionTask) -> InspectionReport:
+    try:
+        service = import_service(task.system, task.service)
+    except SystemFileError as error:
+        sys.exit(str(error))
+    except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
+        sys.exit(f"it cannot be imported: {describe_error(error, task.system)}")
+    contracts = describe_contracts(service, find_aggregates(), task.system.services)
+    try:
+        problems = asyncio.run(check_migrations(service, task.database_url))
+    except Exception as error:  # noqa: BLE001  (so may its migrations)
+        message = f"they cannot be applied to an empty database: {describe_error(error, task.system)}"
+        problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]
+    return InspectionReport(contracts, describe_topics(service), problems)
+
+
+if __name__ == "__main__":
+    report = _inspect(msgspec.json.decode(sys.stdin.buffer.read(), type=InspectionTask))
+    sys.stdout.flush()
+    sys.stdout.buffer.write(b"\n" + REPORT_MARKER + msgspec.json.encode(report) + b"\n")

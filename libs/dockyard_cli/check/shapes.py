@@ -1,0 +1,315 @@
+"""The description of a payload type, from its annotations or its protobuf descriptor.
+
+JSON Schema would not do. It differs between libraries and their versions, an application can override it, and that of
+msgspec does not tell a `datetime` from a `str`.
+"""
+
+import dataclasses
+import math
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
+from datetime import date, time
+from decimal import Decimal
+from enum import Enum, Flag
+from itertools import count
+from types import NoneType, UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    Literal,
+    NewType,
+    NotRequired,
+    Required,
+    TypeVar,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+from uuid import UUID
+
+import msgspec
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+from msgspec.structs import replace
+from pydantic import BaseModel, RootModel
+from pydantic.fields import FieldInfo
+from typing_extensions import is_typeddict
+
+from dockyard.validation import StringConstraint
+from dockyard_cli.asyncapi.schemas import protobuf_type_name
+from dockyard_cli.check.contracts import Fields, Payload, Shape
+
+ANY = Shape("any")
+# Pydantic, annotated-types, msgspec and `StringConstraint` all give their constraints these names.
+LIMITS = ("ge", "gt", "le", "lt", "min_length", "max_length", "pattern", "multiple_of", "max_digits", "decimal_places")
+# A subclass of these types is written as its base. `bool` is a subclass of `int`, so it comes first.
+SCALARS = (bool, int, float, str, bytes, Decimal, UUID)
+
+TypeArguments = Mapping[Any, Any]
+
+
+def describe_type(payload_type: Any) -> Payload:
+    """Describe a protobuf message, Pydantic model, dataclass or msgspec struct, or `NoneType`."""
+    walker = _TypeWalker()
+    root = walker.describe(payload_type, {})
+    return Payload(root, walker.objects, "protobuf" if issubclass(payload_type, Message) else "json")
+
+
+class _TypeWalker:
+    """A converter from annotations to shapes. It describes each class once, so recursive types end."""
+
+    def __init__(self) -> None:
+        self.objects: dict[str, Fields] = {}
+        self._names: dict[object, str] = {}
+        self._open_aliases: list[object] = []
+
+    def _add_object(self, identity: object, name: str) -> str:
+        """Reserve a key in `objects`. Classes with the same name get numbers, because their modules may change."""
+        candidates = (name if number == 1 else f"{name} {number}" for number in count(1))
+        key = self._names[identity] = next(key for key in candidates if key not in self.objects)
+        self.objects[key] = {}
+        return key
+
+    def describe(self, hint: Any, variables: TypeArguments) -> Shape:
+        """Return the shape of an annotation. `variables` has the shapes of the enclosing class's type parameters."""
+        origin, arguments = get_origin(hint) or hint, get_args(hint)
+        if origin is Annotated:
+            return _with_limits(self.describe(arguments[0], variables), arguments[1:])
+        if origin in (Required, NotRequired, Final) and arguments:
+            return self.describe(arguments[0], variables)
+        if origin in (Union, UnionType):
+            return _unite(self.describe(argument, variables) for argument in arguments)
+        if origin is Literal:
+            return _describe_values(arguments)
+        if isinstance(hint, TypeVar):
+            return cast(Shape, variables.get(hint, ANY))
+        if isinstance(hint, NewType):
+            return self.describe(hint.__supertype__, variables)
+        if hint is None or hint is NoneType:
+            return Shape("null")
+        items = tuple(self.describe(argument, variables) for argument in arguments if argument is not ...)
+        if not isinstance(origin, type):
+            # The standard library and typing_extensions each have a class for the aliases of `type X = ...`.
+            return self._describe_alias(origin, origin.__value__, items) if hasattr(origin, "__value__") else ANY
+        if origin is tuple and arguments and ... not in arguments:
+            return Shape("tuple", items=items)
+        return self._describe_class(origin, items)
+
+    def _describe_class(self, cls: Any, items: tuple[Shape, ...]) -> Shape:
+        if cls in (Any, object):
+            return ANY
+        if issubclass(cls, Enum):
+            return Shape("int") if issubclass(cls, Flag) else _describe_values(cls)
+        if issubclass(cls, Message):
+            return self._describe_message(cast(Descriptor, cls.DESCRIPTOR))
+        if issubclass(cls, RootModel):
+            root = _get_model_fields(cls)["root"]
+            return _with_limits(self._describe_alias(cls, root.annotation, ()), root.metadata)
+        if _has_fields(cls):
+            return self._describe_object(cls, items)
+        if scalar := next((scalar for scalar in SCALARS if issubclass(cls, scalar)), None):
+            return Shape(scalar.__name__)
+        if issubclass(cls, Mapping):
+            return Shape("map", items=(*items, ANY, ANY)[:2])
+        if issubclass(cls, Collection):
+            return Shape("list", items=items or (ANY,), limits={"unique": True} if issubclass(cls, Set) else {})
+        return Shape(cls.__name__, items=items)
+
+    def _describe_alias(self, alias: Any, value: Any, arguments: tuple[Shape, ...]) -> Shape:
+        if alias in self._open_aliases:
+            return ANY
+        self._open_aliases.append(alias)
+        shape = self.describe(value, dict(zip(getattr(alias, "__type_params__", ()), arguments, strict=False)))
+        self._open_aliases.pop()
+        return shape
+
+    def _describe_object(self, cls: Any, arguments: tuple[Shape, ...]) -> Shape:
+        identity = (cls, repr(arguments))
+        if identity not in self._names:
+            name = self._add_object(identity, re.sub(r"\[.*", "", cls.__name__))
+            variables = dict(zip(getattr(cls, "__parameters__", ()), arguments, strict=False))
+            # A recursion through an object ends there, so an alias may be expanded again inside it.
+            open_aliases, self._open_aliases = self._open_aliases, []
+            self.objects[name] = dict(sorted(self._describe_fields(cls, variables), key=lambda item: item[0]))
+            self._open_aliases = open_aliases
+        return Shape("object", self._names[identity])
+
+    def _describe_fields(self, cls: Any, variables: TypeArguments) -> Iterator[tuple[str, Shape]]:
+        if issubclass(cls, BaseModel):
+            for name, info in _get_model_fields(cls).items():
+                yield info.serialization_alias or name, self._describe_model_field(info, variables)
+            return
+        hints = get_type_hints(cls, include_extras=True)
+        variables = {**self._find_inherited_variables(cls, variables), **variables}
+        if issubclass(cls, msgspec.Struct):
+            yield from self._describe_struct_fields(cls, hints, variables)
+        elif dataclasses.is_dataclass(cls):
+            for field in dataclasses.fields(cls):
+                yield field.name, self._describe_dataclass_field(field, hints[field.name], variables)
+        elif is_typeddict(cls):
+            for name, hint in hints.items():
+                yield name, replace(self.describe(hint, variables), has_default=name in cls.__optional_keys__)
+        else:  # A named tuple is written as an array.
+            for position, name in enumerate(cls._fields):
+                shape = self.describe(hints.get(name, Any), variables)
+                yield str(position), replace(shape, has_default=name in cls._field_defaults)
+
+    def _find_inherited_variables(self, cls: Any, variables: TypeArguments) -> TypeArguments:
+        """Return the type arguments of generic base classes, as in `class Rooms(Page[Room])`."""
+        return {
+            parameter: self.describe(argument, variables)
+            for base in getattr(cls, "__orig_bases__", ())
+            for parameter, argument in zip(
+                getattr(get_origin(base), "__parameters__", ()), get_args(base), strict=False
+            )
+        }
+
+    def _describe_model_field(self, info: FieldInfo, variables: TypeArguments) -> Shape:
+        shape = _with_limits(self.describe(info.annotation, variables), info.metadata)
+        return shape if info.is_required() else _with_default(shape, info.default, info.default_factory)
+
+    def _describe_dataclass_field(self, field: dataclasses.Field[Any], hint: Any, variables: TypeArguments) -> Shape:
+        if isinstance(field.default, FieldInfo):
+            return self._describe_model_field(FieldInfo.from_annotated_attribute(hint, field.default), variables)
+        shape = self.describe(hint, variables)
+        factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
+        return (
+            _with_default(shape, field.default, factory)
+            if factory or field.default is not dataclasses.MISSING
+            else shape
+        )
+
+    def _describe_struct_fields(
+        self, cls: type[msgspec.Struct], hints: Mapping[str, Any], variables: TypeArguments
+    ) -> Iterator[tuple[str, Shape]]:
+        config = cls.__struct_config__
+        if config.tag_field:
+            yield "0" if config.array_like else config.tag_field, _describe_values([config.tag])
+        for position, field in enumerate(msgspec.structs.fields(cls), start=1 if config.tag_field else 0):
+            shape = self.describe(hints[field.name], variables)
+            if not field.required:
+                factory = None if field.default_factory is msgspec.NODEFAULT else field.default_factory
+                shape = replace(_with_default(shape, field.default, factory), omits_default=config.omit_defaults)
+            yield str(position) if config.array_like else field.encode_name, shape
+
+    def _describe_message(self, message: Descriptor) -> Shape:
+        if message.file.package == "google.protobuf":
+            return Shape(message.full_name)
+        if message.full_name not in self._names:
+            name = self._add_object(message.full_name, message.name)
+            self.objects[name] = {field.name: self._describe_message_field(field) for field in message.fields}
+        return Shape("object", self._names[message.full_name])
+
+    def _describe_message_field(self, field: FieldDescriptor) -> Shape:
+        if field.message_type is not None and field.message_type.GetOptions().map_entry:
+            shape = Shape("map", items=tuple(map(self._describe_message_value, field.message_type.fields)))
+        elif field.is_repeated:
+            shape = Shape("list", items=(self._describe_message_value(field),))
+        else:
+            shape = self._describe_message_value(field)
+        # An `optional` field is the only member of a generated `oneof`.
+        in_oneof = field.containing_oneof is not None and field.containing_oneof.name != f"_{field.name}"
+        return replace(shape, number=field.number, in_oneof=in_oneof, has_default=not field.is_required)
+
+    def _describe_message_value(self, field: FieldDescriptor) -> Shape:
+        if field.message_type is not None:
+            return self._describe_message(field.message_type)
+        if field.enum_type is not None:
+            return Shape("enum", values=tuple(sorted(f"{item.name}={item.number}" for item in field.enum_type.values)))
+        return Shape(protobuf_type_name(field))
+
+
+def _has_fields(cls: type) -> bool:
+    is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_fields")
+    is_model = issubclass(cls, BaseModel | msgspec.Struct) or dataclasses.is_dataclass(cls)
+    return is_model or is_named_tuple or is_typeddict(cls)
+
+
+def _get_model_fields(model: type[BaseModel]) -> Mapping[str, FieldInfo]:
+    # The fields of a model that refers to a later class stay unresolved until it is first used on its own.
+    model.model_rebuild(raise_errors=False)
+    return model.model_fields
+
+
+def _describe_values(values: Iterable[Any]) -> Shape:
+    plain = [value.value if isinstance(value, Enum) else value for value in values]
+    return _unite(
+        Shape("null") if value is None else Shape(type(value).__name__, values=(_to_json(value),)) for value in plain
+    )
+
+
+def _unite(shapes: Iterable[Shape]) -> Shape:
+    """Return the flat union of some shapes, in which all literals of one type are one alternative."""
+    alternatives = [item for shape in shapes for item in (shape.items if shape.type == "union" else (shape,))]
+    united = {repr(shape): shape for shape in alternatives if not shape.values}
+    for kind in {shape.type for shape in alternatives if shape.values}:
+        values = {repr(value): value for shape in alternatives if shape.type == kind for value in shape.values}
+        united[kind] = Shape(kind, values=tuple(values[key] for key in sorted(values)))
+    items = tuple(sorted(united.values(), key=lambda shape: (shape.type == "null", repr(shape))))
+    return items[0] if len(items) == 1 else Shape("union", items=items)
+
+
+def _with_limits(shape: Shape, metadata: Iterable[Any]) -> Shape:
+    limits = dict(_read_limits(metadata))
+    if not limits or shape.type == "null":
+        return shape
+    if shape.type == "union":
+        return replace(shape, items=tuple(_with_limits(item, metadata) for item in shape.items))
+    if shape.type == "int":
+        for exclusive, inclusive, step in (("gt", "ge", 1), ("lt", "le", -1)):
+            if isinstance(limits.get(exclusive), int):
+                limits[inclusive] = limits.pop(exclusive) + step
+    return replace(shape, limits=dict(sorted((shape.limits | limits).items())))
+
+
+def _read_limits(metadata: Iterable[Any]) -> Iterator[tuple[str, Any]]:
+    for item in metadata:
+        if isinstance(item, FieldInfo):
+            yield from _read_limits(item.metadata)
+        if isinstance(item, StringConstraint) and not item.allows_empty:
+            yield "min_length", 1
+        for name in LIMITS:
+            value = getattr(item, name, None)
+            if value is not None and (name, value) != ("min_length", 0):
+                yield name, float(value) if isinstance(value, Decimal) else _to_json(value)
+
+
+def _with_default(shape: Shape, default: Any, factory: Any) -> Shape:
+    """Mark a field as optional. Its default is left out if it may differ between imports, as `datetime.now()` does."""
+    if factory in (list, dict, set, frozenset, tuple):
+        default = factory()
+    elif factory is not None or isinstance(default, date | time | UUID):
+        default = msgspec.UNSET
+    return replace(shape, has_default=True, default=_to_json(default))
+
+
+def _to_json(value: Any) -> Any:
+    """Convert a constant to JSON values, or return `UNSET` if it is an object. Sets are sorted."""
+    match value:
+        case Enum():
+            return _to_json(value.value)
+        case re.Pattern():
+            return value.pattern
+        case float() if not math.isfinite(value):
+            return str(value)
+        case None | bool() | int() | float() | str():
+            return msgspec.to_builtins(value, enc_hook=str)
+        case Mapping() | Set() | list() | tuple():
+            return _collection_to_json(value)
+    try:
+        scalar = msgspec.to_builtins(value)
+    except TypeError:
+        return msgspec.UNSET
+    return scalar if isinstance(scalar, str) else msgspec.UNSET
+
+
+def _collection_to_json(value: Collection[Any]) -> Any:
+    items = [_to_json(item) for item in (value.values() if isinstance(value, Mapping) else value)]
+    if msgspec.UNSET in items:
+        return msgspec.UNSET
+    if isinstance(value, Mapping):
+        return {str(_to_json(key)): item for key, item in zip(value, items, strict=True)}
+    return sorted(items, key=repr) if isinstance(value, Set) else items

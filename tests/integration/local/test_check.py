@@ -1,0 +1,131 @@
+"""Tests of the command `dockyard check`, and of its comparison of models with migrations."""
+
+import json
+from pathlib import Path
+
+import pytest
+from sqlalchemy import Column, ForeignKey, Index, Integer, MetaData, Table, Text, UniqueConstraint
+
+from dockyard import Service
+from dockyard.db.schema import create_revision
+from dockyard_cli.check.migrations import check_migrations
+from dockyard_cli.system import SNAPSHOT_FILE_NAME
+from tests.conftest import DatabaseFactory
+from tests.examples.travel_copy import copy_travel
+from tests.integration.local.test_platform_cli import error_message, run_cli
+
+MAIN = """
+from pydantic import BaseModel
+from dockyard import Service, Topic
+
+class Booked(BaseModel):
+    trip_id: str
+
+service = Service("trips")
+service.publishes(Topic("trips", events=[Booked], publishers=["trips"], subscribers=[]))
+print("imported", end="")
+"""
+
+
+def edit(path: Path, old: str, new: str) -> None:
+    assert old in path.read_text()
+    path.write_text(path.read_text().replace(old, new, 1))
+
+
+@pytest.fixture
+def main(tmp_path: Path) -> Path:
+    """Return the module `main` of a system with one service, and without a snapshot."""
+    (tmp_path / "dockyard.toml").write_text("[services.trips]")
+    (tmp_path / "trips").mkdir()
+    (tmp_path / "trips/main.py").write_text(MAIN)
+    return tmp_path / "trips/main.py"
+
+
+def check(directory: Path, *options: str) -> tuple[int, str]:
+    result = run_cli("check", *options, DOCKYARD_SYSTEM=str(directory / "dockyard.toml"), PYTHONDONTWRITEBYTECODE="1")
+    assert "Traceback" not in result.stderr
+    return result.returncode, result.stdout + result.stderr
+
+
+def test_a_compatible_change_fails_until_it_is_accepted(main: Path, tmp_path: Path) -> None:
+    missing = run_cli("check", DOCKYARD_SYSTEM=str(tmp_path / "dockyard.toml"))
+    assert "does not exist: run `dockyard check --accept`" in error_message(missing, 2)
+    assert check(tmp_path, "--accept", "--no-database")[0] == 0
+    edit(main, "trip_id: str", "trip_id: str\n    note: str = ''")
+
+    code, output = check(tmp_path, "--no-database")
+
+    assert code == 1 and "All changes are compatible. Run `dockyard check --accept`" in output
+    assert "note" not in (tmp_path / SNAPSHOT_FILE_NAME).read_text()
+
+
+def test_a_service_that_cannot_be_imported_gets_a_sentence(main: Path, tmp_path: Path) -> None:
+    main.write_text("\n1 / 0")
+
+    code, output = check(tmp_path, "--accept", "--no-database")
+
+    assert code == 2 and not (tmp_path / SNAPSHOT_FILE_NAME).exists()
+    assert (
+        f"trips cannot be checked: it cannot be imported: ZeroDivisionError: division by zero (in {main}, line 2)"
+        in output
+    )
+
+
+@pytest.mark.sweep
+def test_accepting_records_an_incompatible_change_but_no_problem_of_the_migrations(tmp_path: Path) -> None:
+    travel = copy_travel(tmp_path)
+    edit(travel / "contracts.py", "    rooms: int", "    beds: int")
+    with (travel / "hotels/models.py").open("a") as models:
+        models.write("import sqlalchemy as sa\nsa.Table('stars', Base.metadata, sa.Column('count', sa.Integer))\n")
+    edit(
+        travel / "flights/migrations/versions/v1_create_tables.py",
+        "    op.create_table",
+        "    1 / 0\n    op.create_table",
+    )
+    for branch in "ab":
+        (first,) = travel.glob("trips/migrations/versions/v1_*.py")
+        text = f"{first.read_text()}\ndown_revision = revision\nrevision = 'v2_{branch}'\ndef upgrade(): ...\n"
+        first.with_name(f"v2_{branch}.py").write_text(text)
+
+    code, output = check(travel, "--accept", "--json")
+
+    report = json.loads(output)
+    assert (code, report["ok"]) == (1, False)
+    assert [change["message"] for change in report["incompatible"]] == ["the field rooms was renamed to beds"]
+    heads, missing, failed = (problem["message"] for problem in report["migrations"])
+    assert " head" in heads and "add table stars" in missing and "division by zero" in failed
+    for migration in travel.glob("trips/migrations/versions/v2_*.py"):
+        migration.unlink()
+    assert check(travel, "--no-database")[0] == 0
+
+
+async def test_each_change_to_the_models_needs_a_migration(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    url, old, new = await make_database("check"), MetaData(), MetaData()
+    Table("rooms", old, Column("id", Integer, primary_key=True), Column("name", Text), Column("floor", Integer))
+    Table("gone", old, Column("id", Integer, index=True))
+    Table(
+        "rooms",
+        new,
+        Column("id", Integer, primary_key=True),
+        Column("name", Text, nullable=False),
+        Column("next", Integer, ForeignKey("rooms.id")),
+        Index("by_name", "name"),
+        UniqueConstraint("next", name="one_next"),
+    )
+    (empty,) = await check_migrations(Service("hotels", metadata=old, migrations=tmp_path), url)
+    assert "has no migrations" in empty.message and "dockyard migrate new hotels" in empty.remedy
+    await create_revision(url, old, tmp_path, "create the tables")
+
+    assert await check_migrations(Service("hotels", metadata=old, migrations=tmp_path), url) == []
+    problems = await check_migrations(Service("hotels", metadata=new, migrations=tmp_path), url)
+
+    assert [problem.message.rpartition(": ")[2] for problem in problems] == [
+        "add column rooms.next",
+        "add constraint on rooms (next)",
+        "add fk on rooms (next)",
+        "add index on rooms (name)",
+        "modify nullable of rooms.name",
+        "remove column rooms.floor",
+        "remove index on gone (id)",
+        "remove table gone",
+    ]

@@ -1,0 +1,20 @@
+"""Mutants of `dockyard check`."""
+
+from tests.mutants.mutant import Mutant
+
+MUTANTS = (
+    Mutant(
+        "a new required field passes the check",
+        "libs/dockyard_cli/check/payload_changes.py",
+        "if new[name].has_default:",
+        "if True:",
+        ("tests/unit/cli/test_check_payloads.py::test_changes_to_fields",),
+    ),
+    Mutant(
+        "changed steps of a saga pass the check",
+        "libs/dockyard_cli/check/compatibility.py",
+        "yield CheckFinding(subject, difference, remedy)",
+        "yield CheckFinding(subject, difference)",
+        ("tests/unit/cli/test_check_contracts.py::test_changed_steps_need_a_new_version",),
+    ),
+)

@@ -1,0 +1,217 @@
+"""Tests of the rules by which `dockyard check` judges a changed service, and of its snapshot file."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, make_dataclass
+from pathlib import Path
+from typing import Any, Literal
+
+import pytest
+from msgspec.structs import replace
+
+from dockyard import Action, Aggregate, Saga, SagaRun, Service, Topic, Transaction, event
+from dockyard_cli.check.compatibility import find_changes
+from dockyard_cli.check.contracts import FORMAT, SystemContracts
+from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
+from dockyard_cli.check.snapshot_file import SnapshotFileError, format_snapshot, read_snapshot, write_snapshot
+from dockyard_cli.system import SystemFileError
+
+Declare = Callable[[Service[Any]], Any]
+
+
+def trip(*fields: Any, name: str = "Trip") -> type:
+    return make_dataclass(name, fields)
+
+
+TRIP = trip(("type", str), ("nights", int, 1))
+WITH_OPTIONAL = trip(("type", str), ("nights", int, 1), ("note", str, ""))
+WITH_REQUIRED = trip(("type", str), ("price", int), ("nights", int, 1))
+WIDER = trip(("type", str | None), ("nights", int, 1))
+NARROWER = trip(("type", Literal["city"]), ("nights", int, 1))
+OTHER_DEFAULT = trip(("type", str), ("nights", int, 2))
+
+
+def describe(*declarations: Declare) -> SystemContracts:
+    """Describe a service with some declarations. One that declares an aggregate returns its class."""
+    service = Service("trips")
+    aggregates = [result for declare in declarations if isinstance(result := declare(service), type)]
+    contracts = describe_contracts(service, aggregates, ["trips", "hotels"])
+    return SystemContracts(FORMAT, {"trips": contracts}, describe_topics(service))
+
+
+def find_incompatible(old: Declare, new: Declare) -> str:
+    """Return the incompatible changes as text, and check that there is some change."""
+    changes = find_changes(describe(old), describe(new))
+    assert changes
+    return "\n".join(f"{change.subject}: {change.message}: {change.remedy}" for change in changes if change.remedy)
+
+
+def returning(result: type | None) -> Any:
+    async def handle(tx: Transaction, request: Any) -> None:
+        pass
+
+    handle.__annotations__["return"] = result
+    return handle
+
+
+def action(request: type = TRIP, result: Any = TRIP, name: str = "book", phases: tuple[str, ...] = ()) -> Declare:
+    def declare(service: Service[Any]) -> None:
+        handler = service.action(Action("trips", name, request=request, result=result))(returning(result))
+        for phase in phases:
+            getattr(handler, phase)(returning(None))
+
+    return declare
+
+
+def command(result: type = TRIP, name: str = "start") -> Declare:
+    return lambda service: service.command(name=name)(returning(result))
+
+
+def saga(saga_input: type = TRIP, result: type = TRIP, step: str = "quote", version: int = 1) -> Saga[Any]:
+    declared: Saga[Any] = Saga("trip", input=saga_input, version=version)
+    declared.local(name=step, compensate=False)(returning(result))
+    return declared
+
+
+def coordinator(*sagas: Saga[Any]) -> Declare:
+    return lambda service: service.coordinator(*sagas)
+
+
+def outside_call(request: type) -> Declare:
+    def build(run: SagaRun[Any]) -> Any:
+        return run.input
+
+    declared = saga()
+    declared.step(Action("visas", "apply", request=request), build)
+    return coordinator(declared)
+
+
+def topic(*events: type, name: str = "trips", publishers: str = "trips", subscribers: str = "hotels") -> Declare:
+    declared = Topic(name, events=events, publishers=publishers.split(), subscribers=subscribers.split())
+    return lambda service: service.publishes(declared)
+
+
+def aggregate(*events: type, name: str = "Journey") -> Declare:
+    class Journey(Aggregate, events=events, name=name):
+        pass
+
+    return lambda _: Journey
+
+
+def versioned(cls: type, version: int, name: str = "Trip") -> type:
+    subclass = dataclass(type("Renamed", (cls,), {}))
+    return event(name, version=version, upcasters=dict.fromkeys(range(1, version), dict))(subclass)
+
+
+USES: dict[str, Callable[[type], Declare]] = {
+    "trips: action book: request": lambda cls: action(request=cls),
+    "trips: action book: result": lambda cls: action(result=cls),
+    "trips: command start: result": command,
+    "trips: saga trip v1: input": lambda cls: coordinator(saga(saga_input=cls)),
+    "trips: saga trip v1: result of quote": lambda cls: coordinator(saga(result=cls)),
+    "trips: saga trip v1: request of apply": outside_call,
+    "topic trips: event Trip": topic,
+    "trips: aggregate Journey: stored event Trip": aggregate,
+}
+
+
+@pytest.mark.parametrize("subject", USES)
+def test_every_payload_is_compared(subject: str) -> None:
+    def check(changed: type) -> str:
+        return find_incompatible(USES[subject](TRIP), USES[subject](changed))
+
+    is_stored_event = "stored event" in subject
+    assert check(WITH_OPTIONAL) == ""
+    assert check(WITH_REQUIRED).startswith(f"{subject}: the required field price was added: give the field a default")
+    assert ("upcaster" in check(NARROWER)) == is_stored_event and check(NARROWER)
+    assert bool(check(WIDER)) != is_stored_event
+    assert bool(check(OTHER_DEFAULT)) == is_stored_event
+
+
+@pytest.mark.parametrize(
+    ("subject", "smaller", "larger"),
+    [
+        ("action book", lambda _: None, action()),
+        ("its compensation", action(), action(phases=("compensate",))),
+        ("TCC", action(), action(phases=("try_", "confirm", "cancel"))),
+        ("command start", lambda _: None, command()),
+        ("saga trip v1", coordinator(saga(version=2)), coordinator(saga(), saga(version=2))),
+        ("topic trips", lambda _: None, topic(TRIP)),
+        ("event Other", topic(TRIP), topic(TRIP, trip(name="Other"))),
+        ("publisher hotels", topic(TRIP), topic(TRIP, publishers="trips hotels")),
+        ("subscriber flights", topic(TRIP), topic(TRIP, subscribers="hotels flights")),
+        ("aggregate Journey", lambda _: None, aggregate(TRIP)),
+        ("stored event Other", aggregate(TRIP), aggregate(TRIP, trip(name="Other"))),
+        ("version changed from 2 to 1", aggregate(TRIP), aggregate(versioned(WITH_REQUIRED, 2))),
+    ],
+)
+def test_an_addition_is_compatible_and_a_removal_is_not(subject: str, smaller: Declare, larger: Declare) -> None:
+    assert find_incompatible(smaller, larger) == ""
+    assert subject in find_incompatible(larger, smaller)
+
+
+def test_changed_steps_need_a_new_version() -> None:
+    old = coordinator(saga())
+
+    assert "step quote was removed: restore" in find_incompatible(old, coordinator(saga(step="price")))
+    assert "saga trip v1: it was removed" in find_incompatible(old, coordinator(saga(step="price", version=2)))
+    assert find_incompatible(old, coordinator(saga(), saga(WITH_REQUIRED, step="price", version=2))) == ""
+
+
+def test_a_stored_event_may_be_renamed_if_it_keeps_its_stored_name() -> None:
+    assert find_changes(describe(aggregate(TRIP)), describe(aggregate(versioned(TRIP, 1)))) == []
+    assert "`@event(NAME)`" in find_incompatible(aggregate(TRIP), aggregate(versioned(TRIP, 1, "Tour")))
+
+
+def test_a_removed_service_and_other_partitions_are_incompatible() -> None:
+    old = describe(action(), topic(TRIP))
+    new = SystemContracts(FORMAT, {}, {"trips": replace(old.topics["trips"], partitions=8)})
+
+    assert [change.subject for change in find_changes(old, new) if change.remedy] == [
+        "trips: action book",
+        "topic trips",
+    ]
+
+
+def test_an_aggregate_is_found_without_a_repository() -> None:
+    class Base(Aggregate):
+        pass
+
+    class Journey(Base, events=[TRIP]):
+        pass
+
+    assert Journey in [*find_aggregates()] and Base not in [*find_aggregates()]
+
+
+def test_the_snapshot_is_read_back_and_does_not_depend_on_the_order_of_declarations(tmp_path: Path) -> None:
+    declarations = [action(), action(name="add"), command(), coordinator(saga()), topic(TRIP), aggregate(TRIP)]
+    path = tmp_path / "snapshot.json"
+    write_snapshot(path, describe(*declarations))
+
+    assert read_snapshot(path) == describe(*declarations)
+    assert path.read_text() == format_snapshot(describe(*reversed(declarations)))
+    assert '"nights": {"type": "int", "has_default": true, "default": 1},\n' in path.read_text()
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda _: b"",
+        lambda _: b"[]",
+        lambda _: b'{"format": 1}',
+        lambda text: b"<<<<<<< HEAD\n" + text,
+        lambda text: text.replace(b"nights", b"\xff"),
+        lambda text: text.replace(b'"name": "Trip"', b'"name": "Lost"'),
+    ],
+)
+def test_a_damaged_snapshot_gets_a_sentence(tmp_path: Path, damage: Callable[[bytes], bytes]) -> None:
+    path = tmp_path / "snapshot.json"
+    path.write_bytes(damage(format_snapshot(describe(action())).encode()))
+    with pytest.raises(SnapshotFileError, match=r"is not a valid snapshot .*restore it"):
+        read_snapshot(path)
+
+
+def test_a_snapshot_of_a_newer_version_is_not_replaced(tmp_path: Path) -> None:
+    (tmp_path / "snapshot.json").write_text('{"format": 99}')
+    with pytest.raises(SystemFileError, match="upgrade Dockyard") as raised:
+        read_snapshot(tmp_path / "snapshot.json")
+    assert not isinstance(raised.value, SnapshotFileError)
