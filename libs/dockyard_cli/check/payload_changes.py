@@ -8,7 +8,6 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from itertools import product
 
 import msgspec
 
@@ -19,7 +18,7 @@ UPPER_LIMITS = ("le", "lt", "max_length", "max_digits", "decimal_places")
 
 
 class ChangeKind(Enum):
-    """What a difference means for readers. Whether that is compatible depends on where the payload is used."""
+    """The effect of a difference on readers. Whether it is compatible depends on where the payload is used."""
 
     HARMLESS = auto()
     REQUIRED = auto()
@@ -79,7 +78,7 @@ class _PayloadComparison:
 
     def _pair(self, old: Sequence[Shape], new: Sequence[Shape]) -> list[tuple[Shape, Shape]]:
         """Match the alternatives of the same type, the most similar ones first."""
-        candidates = [(a, b) for a, b in product(old, new) if (a.type, len(a.items)) == (b.type, len(b.items))]
+        candidates = [(a, b) for a in old for b in new if (a.type, len(a.items)) == (b.type, len(b.items))]
         pairs: list[tuple[Shape, Shape]] = []
         for a, b in sorted(candidates, key=lambda pair: self._measure_similarity(*pair), reverse=True):
             if all(a != paired_old and b != paired_new for paired_old, paired_new in pairs):
@@ -139,7 +138,7 @@ def _find_renamed(old: Fields, new: Fields) -> dict[str, str]:
     """Return the new name of each protobuf field that kept its number, or of the only field that was replaced."""
     removed, added = [name for name in old if name not in new], [name for name in new if name not in old]
     if any(shape.number for shape in old.values()):
-        return {a: b for a, b in product(removed, added) if old[a].number == new[b].number}
+        return {a: b for a in removed for b in added if old[a].number == new[b].number}
     if len(removed) == len(added) == 1 and _format_type(old[removed[0]]) == _format_type(new[added[0]]):
         return {removed[0]: added[0]}
     return {}

@@ -5,6 +5,7 @@ msgspec does not tell a `datetime` from a `str`.
 """
 
 import dataclasses
+import inspect
 import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
@@ -153,9 +154,9 @@ class _TypeWalker:
             for name, hint in hints.items():
                 yield name, replace(self.describe(hint, variables), has_default=name in cls.__optional_keys__)
         else:  # A named tuple is written as an array.
-            for position, name in enumerate(cls._fields):
-                shape = self.describe(hints.get(name, Any), variables)
-                yield str(position), replace(shape, has_default=name in cls._field_defaults)
+            for position, parameter in enumerate(inspect.signature(cls).parameters.values()):
+                shape = self.describe(hints.get(parameter.name, Any), variables)
+                yield str(position), replace(shape, has_default=parameter.default is not parameter.empty)
 
     def _find_inherited_variables(self, cls: Any, variables: TypeArguments) -> TypeArguments:
         """Return the type arguments of generic base classes, as in `class Rooms(Page[Room])`."""

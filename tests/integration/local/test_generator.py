@@ -55,6 +55,7 @@ def test_project_pins_its_dependencies_and_vendors_the_framework(file: Path) -> 
     assert not pins.keys() & {"dockyard", "hypothesis"}
 
 
+@pytest.mark.sweep
 def test_project_has_the_snapshot_of_its_contracts(file: Path, pristine: Path) -> None:
     """After a change to the templates, copy the accepted snapshot of a new project to the snapshot's template."""
     result = run_json("check", "--accept", "--no-database", DOCKYARD_SYSTEM=str(file))

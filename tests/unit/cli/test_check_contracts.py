@@ -2,13 +2,14 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, make_dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any, Literal
 
 import pytest
 from msgspec.structs import replace
 
-from dockyard import Action, Aggregate, Saga, SagaRun, Service, Topic, Transaction, event
+from dockyard import Action, Aggregate, Saga, Service, Topic, Transaction, event
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
@@ -30,6 +31,7 @@ NARROWER = trip(("type", Literal["city"]), ("nights", int, 1))
 OTHER_DEFAULT = trip(("type", str), ("nights", int, 2))
 
 
+@cache
 def describe(*declarations: Declare) -> SystemContracts:
     """Describe a service with some declarations. One that declares an aggregate returns its class."""
     service = Service("trips")
@@ -76,15 +78,6 @@ def coordinator(*sagas: Saga[Any]) -> Declare:
     return lambda service: service.coordinator(*sagas)
 
 
-def outside_call(request: type) -> Declare:
-    def build(run: SagaRun[Any]) -> Any:
-        return run.input
-
-    declared = saga()
-    declared.step(Action("visas", "apply", request=request), build)
-    return coordinator(declared)
-
-
 def topic(*events: type, name: str = "trips", publishers: str = "trips", subscribers: str = "hotels") -> Declare:
     declared = Topic(name, events=events, publishers=publishers.split(), subscribers=subscribers.split())
     return lambda service: service.publishes(declared)
@@ -102,29 +95,40 @@ def versioned(cls: type, version: int, name: str = "Trip") -> type:
     return event(name, version=version, upcasters=dict.fromkeys(range(1, version), dict))(subclass)
 
 
-USES: dict[str, Callable[[type], Declare]] = {
-    "trips: action book: request": lambda cls: action(request=cls),
-    "trips: action book: result": lambda cls: action(result=cls),
-    "trips: command start: result": command,
-    "trips: saga trip v1: input": lambda cls: coordinator(saga(saga_input=cls)),
-    "trips: saga trip v1: result of quote": lambda cls: coordinator(saga(result=cls)),
-    "trips: saga trip v1: request of apply": outside_call,
-    "topic trips: event Trip": topic,
-    "trips: aggregate Journey: stored event Trip": aggregate,
+def describe_every_use(cls: type) -> SystemContracts:
+    declared = saga(cls, cls)
+    declared.step(Action("visas", "apply", request=cls), lambda run: run.input)
+    return describe(action(cls, cls), command(cls), coordinator(declared), aggregate(cls), topic(cls))
+
+
+STORED_EVENT = {"trips: aggregate Journey: stored event Trip"}
+OTHER_USES = {
+    "trips: action book: request",
+    "trips: action book: result",
+    "trips: command start: result",
+    "trips: saga trip v1: input",
+    "trips: saga trip v1: result of quote",
+    "trips: saga trip v1: request of apply",
+    "topic trips: event Trip",
 }
 
 
-@pytest.mark.parametrize("subject", USES)
-def test_every_payload_is_compared(subject: str) -> None:
-    def check(changed: type) -> str:
-        return find_incompatible(USES[subject](TRIP), USES[subject](changed))
+@pytest.mark.parametrize(
+    ("changed", "incompatible", "remedy"),
+    [
+        (WITH_OPTIONAL, set(), ""),
+        (WITH_REQUIRED, STORED_EVENT | OTHER_USES, "give the field a default"),
+        (NARROWER, STORED_EVENT | OTHER_USES, ""),
+        (WIDER, OTHER_USES, "before any code writes one"),
+        (OTHER_DEFAULT, STORED_EVENT, "add an upcaster"),
+    ],
+)
+def test_every_payload_is_compared(changed: type, incompatible: set[str], remedy: str) -> None:
+    changes = find_changes(describe_every_use(TRIP), describe_every_use(changed))
 
-    is_stored_event = "stored event" in subject
-    assert check(WITH_OPTIONAL) == ""
-    assert check(WITH_REQUIRED).startswith(f"{subject}: the required field price was added: give the field a default")
-    assert ("upcaster" in check(NARROWER)) == is_stored_event and check(NARROWER)
-    assert bool(check(WIDER)) != is_stored_event
-    assert bool(check(OTHER_DEFAULT)) == is_stored_event
+    assert {change.subject for change in changes} == STORED_EVENT | OTHER_USES
+    assert {change.subject for change in changes if change.remedy} == incompatible
+    assert all(remedy in change.remedy for change in changes if change.remedy)
 
 
 @pytest.mark.parametrize(
