@@ -59,6 +59,7 @@ def test_a_compatible_change_fails_until_it_is_accepted(main: Path, tmp_path: Pa
     assert "note" not in (tmp_path / SNAPSHOT_FILE_NAME).read_text()
 
 
+@pytest.mark.sweep
 def test_a_service_that_cannot_be_imported_gets_a_sentence(main: Path, tmp_path: Path) -> None:
     main.write_text("\n1 / 0")
 
