@@ -57,7 +57,7 @@ def returning(result: type | None) -> Any:
 
 def action(request: type = TRIP, result: Any = TRIP, name: str = "book", phases: tuple[str, ...] = ()) -> Declare:
     def declare(service: Service[Any]) -> None:
-        handler = service.action(Action("trips", name, request=request, result=result))(returning(result))
+        handler: Any = service.action(Action("trips", name, request=request, result=result))(returning(result))
         for phase in phases:
             getattr(handler, phase)(returning(None))
 
@@ -91,7 +91,7 @@ def aggregate(*events: type, name: str = "Journey") -> Declare:
 
 
 def versioned(cls: type, version: int, name: str = "Trip") -> type:
-    subclass = dataclass(type("Renamed", (cls,), {}))
+    subclass: type = dataclass(type("Renamed", (cls,), {}))
     return event(name, version=version, upcasters=dict.fromkeys(range(1, version), dict))(subclass)
 
 
