@@ -3,15 +3,22 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from dockyard.db.migration_runner import acquire_migration_lock
 from dockyard.db.postgres import connect
-from dockyard.db.schema import ADVISORY_LOCK
 from dockyard_cli.local.database_provisioning import admin_connection, upsert_role
 
-# Runs as the database owner while the migration lock is held. Each table therefore either exists already (GRANT) or is
-# created later (default privileges).
+# Runs as the database owner while the migration lock is held. Each schema and table therefore either exists already
+# (GRANT) or is created later (default privileges).
 GRANT_READ_SQL = """
-    DO $$ BEGIN EXECUTE format('GRANT CONNECT ON DATABASE %I TO {reader}', current_database()); END $$;
-    GRANT SELECT ON ALL TABLES IN SCHEMA public TO {reader};
+    DO $$ DECLARE name text; BEGIN
+        EXECUTE format('GRANT CONNECT ON DATABASE %I TO {reader}', current_database());
+        FOR name IN SELECT nspname FROM pg_namespace
+                     WHERE has_schema_privilege(oid, 'CREATE') AND nspname !~ '^(pg_|information_schema$)' LOOP
+            EXECUTE format('GRANT USAGE ON SCHEMA %I TO {reader}', name);
+            EXECUTE format('GRANT SELECT ON ALL TABLES IN SCHEMA %I TO {reader}', name);
+        END LOOP;
+    END $$;
+    ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO {reader};
     ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO {reader}
 """
 
@@ -40,8 +47,7 @@ async def create_readonly_roles(admin_url: str, roles: Sequence[ReadOnlyDatabase
     for role in roles:
         owner = await connect(role.owner_url)
         try:
-            async with owner.transaction():
-                await owner.execute("SELECT pg_advisory_xact_lock($1)", ADVISORY_LOCK)
-                await owner.execute(GRANT_READ_SQL.format(reader=role.name))
+            await acquire_migration_lock(owner)
+            await owner.execute(GRANT_READ_SQL.format(reader=role.name))
         finally:
             await owner.close()

@@ -3,7 +3,7 @@
 Each mutant quotes source code and needs updating when that code changes, so only the core logic is covered.
 """
 
-from tests.mutants.definitions import access, barrier, domains, execution, resilience, sagas
+from tests.mutants.definitions import access, barrier, domains, execution, migrations, resilience, sagas
 from tests.mutants.mutant import Mutant
 
 MUTANTS: tuple[Mutant, ...] = (
@@ -13,4 +13,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *resilience.MUTANTS,
     *domains.MUTANTS,
     *access.MUTANTS,
+    *migrations.MUTANTS,
 )

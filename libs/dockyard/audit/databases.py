@@ -53,7 +53,7 @@ async def open_databases(urls: Mapping[str, str]) -> AsyncIterator[Databases]:
 async def _open_session(service: str, url: str) -> AsyncIterator[AsyncSession]:
     engine = create_async_engine(
         "postgresql+asyncpg://",
-        async_creator=lambda: postgres.connect(url),
+        async_creator=lambda: postgres.connect_as_reader(url),
         poolclass=NullPool,
         isolation_level="REPEATABLE READ",
         execution_options={"postgresql_readonly": True},

@@ -9,7 +9,8 @@ Migrations
     test, `find_schema_differences` checks that models and migrations agree. The framework migrates its own tables.
 
     A migration should only add, so that the previous version keeps running during an upgrade. One that removes
-    something sets `oldest_code` to the oldest revision whose code still works.
+    something sets `oldest_code` to the oldest revision whose code still works. Each migration has its own transaction,
+    and may use Alembic's `autocommit_block`. `dockyard migrate merge SERVICE` joins the migrations of two branches.
 
 Prepared SQL
     `tx.connection` is a `Connection`, which runs `text()` constants as prepared statements. To write a batch with one

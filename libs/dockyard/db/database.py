@@ -43,6 +43,7 @@ SESSION_SETTINGS = {
 ENSURE_SYNCHRONOUS_COMMIT = (
     "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
 )
+PREPEND_SCHEMA = "SELECT set_config(name, {} || ', ' || reset_val, false) FROM pg_settings WHERE name = 'search_path'"
 DESCRIBE_SERVER = "SELECT pg_postmaster_start_time()::text, current_setting('synchronous_standby_names') <> ''"
 IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
 
@@ -99,6 +100,7 @@ class Database:
         application_name: str,
         settings: Mapping[str, str],
         timeouts: DatabaseTimeouts,
+        first_schema: str = "",
     ) -> None:
         self.name = postgres.database_name(url)
         self.server_id = ""
@@ -106,6 +108,8 @@ class Database:
         self._application_name = application_name
         assignments = (f"set_config('{name}', {quote_literal(value)}, false)" for name, value in settings.items())
         self._settings_sql = f"SELECT {', '.join(assignments)}; {ENSURE_SYNCHRONOUS_COMMIT}"
+        if first_schema:
+            self._settings_sql += "; " + PREPEND_SCHEMA.format(quote_literal(first_schema))
         self._timeouts = timeouts
         self._stale_before = 0.0
         self.engine = create_async_engine(
@@ -141,12 +145,10 @@ class Database:
             application_name: Shown in `pg_stat_activity`.
             timeouts: The timeouts of the connections.
             pool: The pool's label in metrics.
-            first_schema: A schema to search before `public`.
+            first_schema: A schema to search before those of the role's search path.
         """
         settings = SESSION_SETTINGS | timeouts.to_settings()
-        if first_schema:
-            settings["search_path"] = f"{first_schema}, public"
-        database = cls(url, pool_size, application_name, settings, timeouts)
+        database = cls(url, pool_size, application_name, settings, timeouts, first_schema)
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
         return database

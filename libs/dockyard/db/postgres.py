@@ -30,6 +30,12 @@ IGNORED_OPTIONS = frozenset(
 # asyncpg does not implement these, so a URL can prefer them but not require them.
 UNSUPPORTED_PROTECTIONS = ("channel_binding", "gssencmode")
 
+# Puts the schema of the framework's tables into the search path, unless it is there already.
+FIND_SERVICE_SCHEMA = """
+    SELECT set_config('search_path', relnamespace::regnamespace || ', ' || current_setting('search_path'), false)
+      FROM pg_class WHERE relname = 'dockyard_version' AND to_regclass('dockyard_version') IS NULL LIMIT 1
+"""
+
 # The errors that `connect` raises. An invalid URL is a ValueError.
 CONNECT_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
 
@@ -56,6 +62,17 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
         options.setdefault("target_session_attrs", "read-write")
     dsns = [f"{url}?{urlencode(options, quote_via=quote)}" for url in urls]
     return await (_connect_to_any(dsns, arguments) if len(dsns) > 1 else asyncpg.connect(dsns[0], **arguments))
+
+
+async def connect_as_reader(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
+    """Open a connection like `connect`, which finds a service's tables even if its role has another search path."""
+    connection = await connect(url, **arguments)
+    try:
+        await connection.execute(FIND_SERVICE_SCHEMA)
+    except BaseException:
+        connection.terminate()
+        raise
+    return connection
 
 
 def _split_hosts(url: str) -> list[str]:

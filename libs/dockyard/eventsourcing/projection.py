@@ -10,7 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
-from dockyard.errors import ConflictError, UnavailableError
+from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
@@ -110,16 +110,11 @@ class Projection:
         tables do not get the triggers or row-level security policies of the old ones.
 
         Raises:
-            ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, or a table
-                is declared with a schema.
+            ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, or the
+                handler names one with its schema in SQL that bypasses the session.
         """
-        # A qualified name bypasses the search path, so the handler would write to the live table and not to its copy.
-        if qualified := [item.fullname for item in self._tables if item.schema]:
-            raise ConflictError(
-                f"cannot rebuild {', '.join(qualified)}: declare the tables of a projection without a schema",
-                code="rebuild-not-allowed",
-            )
-        context, names = self._get_context(), [item.name for item in self._tables]
+        context = self._get_context()
+        names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self._tables]
         rebuilder = ProjectionRebuilder(
             context.settings.database_url, self.name, self._classes, names, self._apply, context.clock
         )

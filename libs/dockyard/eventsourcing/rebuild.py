@@ -1,7 +1,8 @@
 """Online rebuild of a CQRS read model: events are replayed into new tables that then replace the live ones.
 
 The rebuild uses a separate schema with empty copies of the tables and its own checkpoint. That schema comes first in
-the connection's search path, so the ordinary projection handler fills the copies and still finds the event store.
+the connection's search path, so the ordinary projection handler fills the copies and still finds the event store. Where
+the handler's session names a live table with its schema, the name is replaced with that of the copy.
 
 1.  Create the schema.
 2.  Apply events in batches until the copies have reached the watermark.
@@ -12,10 +13,13 @@ Queries see no change until step 3 commits. After a crash the schema remains, an
 ADR 27.
 """
 
+import re
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import cache
 from hashlib import sha256
+from typing import Any
 
 from asyncpg import (
     DependentObjectsStillExistError,
@@ -23,13 +27,14 @@ from asyncpg import (
     InvalidSchemaNameError,
     UndefinedTableError,
 )
-from sqlalchemy import Double, bindparam, text
+from sqlalchemy import Double, TextClause, bindparam, event, text
 
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.errors import ConflictError, LockTimeoutError
+from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
+from dockyard.eventsourcing.store import StoredEvent
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
@@ -49,18 +54,35 @@ declare_failpoints(AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP)
 
 log = get_logger(__name__)
 
-# Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
-LOCK_LIVE_CHECKPOINT = text(
+# Finds tables as the service's other connections do. `is_shadowing` is true if the unqualified name means another one.
+LOCATE_TABLES = text(
     """
-    INSERT INTO public.projections AS serving (name, sequence) VALUES (:view, 0)
-    ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
+    SELECT CAST(pg_class.oid AS bigint) AS oid, quote_ident(nspname) AS schema, quote_ident(relname) AS name,
+           coalesce(to_regclass(quote_ident(relname)) <> pg_class.oid, false) AS is_shadowing
+      FROM unnest(:tables) WITH ORDINALITY AS wanted (name, place)
+      JOIN pg_class ON pg_class.oid = CAST(wanted.name AS regclass) JOIN pg_namespace ON pg_namespace.oid = relnamespace
+     ORDER BY place
+    """
+).bindparams(*text_arrays("tables"))
+# How often the open transaction has read or written the given tables, including in statements that failed.
+COUNT_TABLE_USES = text(
+    """
+    SELECT sum(seq_scan + coalesce(idx_scan, 0) + n_tup_ins) FROM pg_stat_xact_user_tables
+     WHERE relid = ANY(CAST(:oids AS oid[]))
     """
 )
+# In the statements that are strings, `{live}` stands for the schema of the framework's tables.
+# Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
+LOCK_LIVE_CHECKPOINT = """
+    INSERT INTO {live}.projections AS serving (name, sequence) VALUES (:view, 0)
+    ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
+"""
 # The live tables of the read model, and the qualified name of each one's copy.
 _SERVING = """
     WITH serving AS (
-        SELECT pg_class.*, format('%I.%I', CAST(:schema AS text), relname) AS copy
-          FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relname::text = ANY(:tables)
+        SELECT pg_class.*, format('%I.%I', CAST(:schema AS text), relname) AS copy,
+               format('%s.%I', relnamespace::regnamespace, relname) AS live
+          FROM pg_class WHERE oid = ANY(CAST(:tables AS regclass[]))
     )
 """
 # Generates the statements, in execution order, that create empty copies of the live tables with the same storage
@@ -69,18 +91,22 @@ SELECT_COPY_DDL = text(
     _SERVING  # noqa: S608  (constants)
     + """
     SELECT command FROM (
-        SELECT 1, format('CREATE TABLE %s (LIKE public.%I INCLUDING ALL EXCLUDING INDEXES)%s', copy, relname,
+        SELECT 1, format('CREATE TABLE %s (LIKE %s INCLUDING ALL EXCLUDING INDEXES)%s', copy, live,
                          ' WITH (' || array_to_string(reloptions, ', ') || ')')
           FROM serving
          UNION ALL
-        SELECT CASE contype WHEN 'f' THEN 4 ELSE 2 END,
-               format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname,
-                      replace(pg_get_constraintdef(pg_constraint.oid), 'REFERENCES public.', 'REFERENCES '))
-          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype IN ('p', 'u', 'x', 'f')
+        SELECT 2, format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname, pg_get_constraintdef(pg_constraint.oid))
+          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype IN ('p', 'u', 'x')
          UNION ALL
         SELECT 3, regexp_replace(pg_get_indexdef(indexrelid), ' ON .+? USING ', format(' ON %s USING ', copy))
           FROM serving JOIN pg_index ON indrelid = serving.oid
          WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype <> 'f')
+         UNION ALL
+        SELECT 4, format('ALTER TABLE %s ADD CONSTRAINT %I %s', serving.copy, conname,
+                         regexp_replace(pg_get_constraintdef(pg_constraint.oid), 'REFERENCES [^(]+',
+                                        'REFERENCES ' || coalesce(target.copy, confrelid::regclass::text)))
+          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype = 'f'
+          LEFT JOIN serving AS target ON target.oid = confrelid
          UNION ALL
         SELECT 5, format('GRANT %s ON %s TO %s', privilege_type, copy,
                          CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END)
@@ -99,16 +125,16 @@ SELECT_COLUMNS = text(
 SELECT_OWNED_SEQUENCES = text(
     _SERVING  # noqa: S608  (constants)
     + """
-    SELECT pg_get_serial_sequence(format('public.%I', relname), attname), format('public.%I.%I', relname, attname)
+    SELECT pg_get_serial_sequence(live, attname), format('%s.%I', live, attname)
       FROM serving JOIN pg_attribute ON attrelid = serving.oid
-     WHERE atthasdef AND pg_get_serial_sequence(format('public.%I', relname), attname) IS NOT NULL
+     WHERE atthasdef AND pg_get_serial_sequence(live, attname) IS NOT NULL
     """
 ).bindparams(*text_arrays("tables"))
 # The rebuild's own checkpoint and quarantine, and a record of the run that owns it.
 CREATE_SCHEMA_DDL = (
     "CREATE SCHEMA {schema}",
-    "CREATE TABLE {schema}.projections (LIKE public.projections INCLUDING ALL)",
-    "CREATE TABLE {schema}.quarantined_streams (LIKE public.quarantined_streams INCLUDING ALL)",
+    "CREATE TABLE {schema}.projections (LIKE {live}.projections INCLUDING ALL)",
+    "CREATE TABLE {schema}.quarantined_streams (LIKE {live}.quarantined_streams INCLUDING ALL)",
     "CREATE TABLE {schema}.rebuild_run (shape text, run text, last_progress_at timestamptz)",
 )
 REBUILD_EXISTS = text("SELECT to_regclass('rebuild_run') IS NOT NULL")
@@ -120,17 +146,15 @@ SELECT_RUN = text(
 INSERT_RUN = text("INSERT INTO rebuild_run (run, last_progress_at, shape) VALUES (:run, now(), :shape)")
 RESUME_RUN = text("UPDATE rebuild_run SET run = :run, last_progress_at = now()")
 # The first live table's comment holds the ID of the run that built it.
-SELECT_BUILT_BY = text("SELECT obj_description(to_regclass('public.' || quote_ident(:table)), 'pg_class')")
+SELECT_BUILT_BY = text("SELECT obj_description(to_regclass(:table), 'pg_class')")
 
 # The checkpoint never moves backwards, which preserves read-your-writes consistency.
-COPY_CHECKPOINT = text(
-    """
-    INSERT INTO public.projections AS serving (name, sequence) SELECT name, sequence FROM projections
+COPY_CHECKPOINT = """
+    INSERT INTO {live}.projections AS serving (name, sequence) SELECT name, sequence FROM projections
     ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
-    """
-)
-DELETE_QUARANTINE = text("DELETE FROM public.quarantined_streams WHERE projection = :view")
-COPY_QUARANTINE = text("INSERT INTO public.quarantined_streams SELECT * FROM quarantined_streams")
+"""
+DELETE_QUARANTINE = "DELETE FROM {live}.quarantined_streams WHERE projection = :view"
+COPY_QUARANTINE = "INSERT INTO {live}.quarantined_streams SELECT * FROM quarantined_streams"
 # Reads the rebuild's progress, or that of the live read model once the rebuild schema has been dropped.
 SELECT_PROGRESS = text(
     """
@@ -158,11 +182,28 @@ class RebuildProgress:
     quarantined_streams: int
 
 
+@dataclass(frozen=True, slots=True)
+class _LiveTable:
+    """A table that serves queries. Its schema and name are quoted where SQL requires that."""
+
+    oid: int
+    schema: str
+    name: str
+
+    @property
+    def full_name(self) -> str:
+        return f"{self.schema}.{self.name}"
+
+
+class _LiveTableUsedError(UnavailableError):
+    """An error raised when a handler bypasses the copies. As an `UnavailableError`, it quarantines no stream."""
+
+
 class ProjectionRebuilder:
     """A resumable job that rebuilds one read model from the event store while the old one serves queries.
 
     Each call works for about a second, and any replica can continue the work. The rebuild opens its own connection, so
-    it takes none from the request pool.
+    it takes none from the request pool. `tables` are names as SQL has them, with or without a schema.
     """
 
     def __init__(
@@ -177,7 +218,10 @@ class ProjectionRebuilder:
         self._url = url
         self._schema = SCHEMA_PREFIX + projection
         self._stream_types = stream_types
-        self._tables = tables
+        self._table_names = tables
+        # Both are looked up at the start of each call.
+        self._tables: list[_LiveTable] = []
+        self._live_schema = ""
         self._projection = projection
         self._apply = apply
         self._clock = clock
@@ -188,16 +232,21 @@ class ProjectionRebuilder:
         Call repeatedly with the same key until `is_done` is true. The work of an expired run is taken over.
 
         Raises:
-            ConflictError: If another run is active, or a dependent object or missing privilege prevents the rebuild.
+            ConflictError: If another run is active, a dependent object or missing privilege prevents the rebuild, or
+                the handler cannot be directed to the copies.
         """
         # COMMENT ON TABLE accepts no bind parameters. A hex digest is safe to interpolate, whatever the key is.
         run_id = sha256(key.encode()).hexdigest()
         async with self._open_database() as database:
+            await self._locate_tables(database)
+            event.listen(database.engine.sync_engine, "before_cursor_execute", self._redirect, retval=True)
             try:
                 is_done = await self._claim(database, run_id) or await self._build(database, run_id)
             except (InvalidSchemaNameError, UndefinedTableError):
                 # A concurrent request with the same key has finished the rebuild. The next call reports that.
                 is_done = False
+            except _LiveTableUsedError as error:
+                raise ConflictError(error.message, code="rebuild-not-allowed") from error
             except (DependentObjectsStillExistError, InsufficientPrivilegeError) as error:
                 detail = " ".join(filter(None, (error.args[0], error.detail)))
                 raise ConflictError(
@@ -206,6 +255,43 @@ class ProjectionRebuilder:
             async with database.read() as connection:
                 return RebuildProgress(
                     is_done, *(await connection.execute(SELECT_PROGRESS, {"view": self._projection})).one()
+                )
+
+    async def _locate_tables(self, database: Database) -> None:
+        async with database.transaction() as connection:
+            await connection.run("SET LOCAL search_path TO DEFAULT")
+            checkpoints, *rows = await connection.execute(
+                LOCATE_TABLES, {"tables": ["projections", *self._table_names]}
+            )
+        self._live_schema = checkpoints.schema
+        self._tables = [_LiveTable(row.oid, row.schema, row.name) for row in rows]
+        names = [row.name for row in rows]
+        if ambiguous := [row.name for row in rows if row.is_shadowing or names.count(row.name) > 1]:
+            raise ConflictError(
+                f"cannot rebuild {self._projection}, because two schemas have a table {ambiguous[0]}: rename one",
+                code="rebuild-not-allowed",
+            )
+
+    def _redirect(self, _connection: object, _cursor: object, sql: str, values: Any, *_: object) -> tuple[str, Any]:
+        """Replace the qualified names of the live tables in a statement of the handler's session."""
+        for table in self._tables:
+            schema, name = (re.escape(part.strip('"')) for part in (table.schema, table.name))
+            pattern = rf'(?<![\w."])("{schema}"|{schema})\.(?=("{name}"|{name}\b))'
+            sql = re.sub(pattern, f"{self._schema}.", sql)
+        return sql, values
+
+    async def _apply_to_copies(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
+        """Call the handler, and fail if it used a live table, which would leave the copy incomplete."""
+        oids = {"oids": [table.oid for table in self._tables]}
+        uses = await connection.scalar(COUNT_TABLE_USES, oids)
+        try:
+            async with connection.savepoint():
+                await self._apply(connection, events)
+        finally:
+            if not connection.is_closed and await connection.scalar(COUNT_TABLE_USES, oids) != uses:
+                raise _LiveTableUsedError(
+                    f"the handler of {self._projection} used a live table during the rebuild: leave the schema out of"
+                    " its SQL, or run that SQL through the session"
                 )
 
     async def _claim(self, database: Database, run_id: str) -> bool:
@@ -217,8 +303,8 @@ class ProjectionRebuilder:
             ConflictError: If another run is active.
         """
         async with database.transaction() as connection:
-            await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
-            if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0]}) == run_id:
+            await connection.execute(_in_schema(LOCK_LIVE_CHECKPOINT, self._live_schema), {"view": self._projection})
+            if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0].full_name}) == run_id:
                 return True
             commands = (await connection.execute(SELECT_COPY_DDL, self._table_params)).column()
             shape = "; ".join([await connection.scalar(SELECT_COLUMNS, self._table_params), *commands])
@@ -238,7 +324,8 @@ class ProjectionRebuilder:
                 return False
             # There is no rebuild to resume, or the live table's definition has changed since it started.
             await connection.run(f"DROP SCHEMA IF EXISTS {self._schema} CASCADE")
-            for command in (*(ddl.format(schema=self._schema) for ddl in CREATE_SCHEMA_DDL), *commands):
+            create_schema = [ddl.format(schema=self._schema, live=self._live_schema) for ddl in CREATE_SCHEMA_DDL]
+            for command in (*create_schema, *commands):
                 await connection.run(command)
             await connection.execute(INSERT_RUN, {"shape": shape, "run": run_id})
         failpoint(AFTER_START)
@@ -246,12 +333,12 @@ class ProjectionRebuilder:
 
     async def _build(self, database: Database, run_id: str) -> bool:
         """Replay events into the new read model for a limited time, and return whether it has gone live."""
-        updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply)
+        updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply_to_copies)
         if not await self._catch_up(updater):
             return False
         async with database.read() as connection:
             # Without statistics, the first queries would be planned for an empty table.
-            await connection.run(f"ANALYZE {self._list_tables(self._schema)}")
+            await connection.run(f"ANALYZE {self._copies}")
         if not await self._catch_up(updater):
             return False
         try:
@@ -282,22 +369,22 @@ class ProjectionRebuilder:
         Raises:
             LockTimeoutError: If running queries hold a lock on the live table.
         """
-        await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
+        await connection.execute(_in_schema(LOCK_LIVE_CHECKPOINT, self._live_schema), {"view": self._projection})
         await updater.advance_within(connection)
-        if not await connection.count(COPY_CHECKPOINT):
+        if not await connection.count(_in_schema(COPY_CHECKPOINT, self._live_schema)):
             return False
-        await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
-        await connection.execute(COPY_QUARANTINE)
+        await connection.execute(_in_schema(DELETE_QUARANTINE, self._live_schema), {"view": self._projection})
+        await connection.execute(_in_schema(COPY_QUARANTINE, self._live_schema))
         sequences = await connection.execute(SELECT_OWNED_SEQUENCES, self._table_params)
         for command in (
             # Lock before the timeout is shortened: autovacuum takes a second to yield a new table.
-            f"LOCK TABLE {self._list_tables(self._schema)}",
+            f"LOCK TABLE {self._copies}",
             f"SET LOCAL lock_timeout = {SWAP_LOCK_TIMEOUT_MS}",
             *(f"ALTER SEQUENCE {sequence} OWNED BY NONE" for sequence, _ in sequences),
-            f"DROP TABLE {self._list_tables('public')}",
-            *(f'ALTER TABLE {self._schema}."{table}" SET SCHEMA public' for table in self._tables),
+            f"DROP TABLE {', '.join(table.full_name for table in self._tables)}",
+            *(f"ALTER TABLE {self._schema}.{table.name} SET SCHEMA {table.schema}" for table in self._tables),
             *(f"ALTER SEQUENCE {sequence} OWNED BY {column}" for sequence, column in sequences),
-            f"COMMENT ON TABLE public.\"{self._tables[0]}\" IS '{run_id}'",
+            f"COMMENT ON TABLE {self._tables[0].full_name} IS '{run_id}'",
             f"DROP SCHEMA {self._schema} CASCADE",
         ):
             await connection.run(command)
@@ -306,10 +393,11 @@ class ProjectionRebuilder:
 
     @property
     def _table_params(self) -> dict[str, object]:
-        return {"schema": self._schema, "tables": list(self._tables)}
+        return {"schema": self._schema, "tables": [table.full_name for table in self._tables]}
 
-    def _list_tables(self, schema: str) -> str:
-        return ", ".join(f'{schema}."{table}"' for table in self._tables)
+    @property
+    def _copies(self) -> str:
+        return ", ".join(f"{self._schema}.{table.name}" for table in self._tables)
 
     @asynccontextmanager
     async def _open_database(self) -> AsyncIterator[Database]:
@@ -318,3 +406,8 @@ class ProjectionRebuilder:
             yield database
         finally:
             await database.close()
+
+
+@cache
+def _in_schema(statement: str, schema: str) -> TextClause:
+    return text(statement.format(live=schema))

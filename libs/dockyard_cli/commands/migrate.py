@@ -1,4 +1,4 @@
-"""The `dockyard migrate new` command, which generates a service's next schema migration."""
+"""The commands `dockyard migrate new` and `dockyard migrate merge`, which write a service's next schema migration."""
 
 import os
 import subprocess
@@ -7,7 +7,11 @@ from typing import Annotated
 
 import typer
 
+from dockyard.db.schema import merge_heads
+from dockyard.errors import StartupError
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.run_migrations import find_migrations
 from dockyard_cli.local.temp_platform import temporary_platform
 from dockyard_cli.options_and_output import JsonOption, exit_codes_help, print_result, print_stderr
 from dockyard_cli.system import System
@@ -16,6 +20,7 @@ from dockyard_cli.system import System
 def register(app: typer.Typer) -> None:
     migrations = typer.Typer(help="Generate a service's database migration.", no_args_is_help=True)
     migrations.command(epilog=exit_codes_help())(new)
+    migrations.command(epilog=exit_codes_help())(merge)
     app.add_typer(migrations, name="migrate")
 
 
@@ -30,9 +35,7 @@ def new(
     If the models have not changed, the migration is empty, and you can write a data migration into it.
     `dockyard up` and `dockyard restart` apply it, and a running `dockyard dev` does so at once.
     """
-    system = System.find()
-    if service not in system.services:
-        raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
+    system = _find_system(service)
     if not message.strip():
         raise typer.BadParameter('the message is empty: say what the migration does, such as "add rooms"')
     options = PlatformOptions(services=(service,), provision_only=True, migrate=False, system=system)
@@ -46,3 +49,25 @@ def new(
     # The path is the last line. The service's own code may have printed others.
     path = result.stdout.splitlines()[-1]
     print_result({"service": service, "path": path}, as_json, lambda: f"wrote {path}; review it before you migrate")
+
+
+def merge(service: Annotated[str, typer.Argument(help="Name of the service.")], as_json: JsonOption = False) -> None:
+    """Write an empty migration that joins the migrations of two branches.
+
+    Run it after a merge in which both sides added a migration. A database that has one of them then gets the other.
+    They can run in either order, so check that they do not change the same thing.
+    """
+    directory = find_migrations(_find_system(service), service)
+    try:
+        path = merge_heads(directory) if directory else None
+    except StartupError as error:
+        raise HostEnvironmentError(str(error)) from error
+    message = f"wrote {path}" if path else f"the migrations of {service} have no branches to merge"
+    print_result({"service": service, "path": path and str(path)}, as_json, lambda: message)
+
+
+def _find_system(service: str) -> System:
+    system = System.find()
+    if service not in system.services:
+        raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
+    return system

@@ -6,6 +6,7 @@ Only the owner can read the file. It is replaced atomically, so readers never se
 import os
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -14,6 +15,7 @@ from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System
 
+# Give a new field a default. Raise the format only if a field changes its meaning, and convert it in `_upgrade`.
 FORMAT_VERSION = 2
 
 # The ports of each node of a PostgreSQL cluster, by purpose.
@@ -109,10 +111,10 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
     """Read the local platform's state file (ports, secrets and processes), or return defaults if it is missing.
 
     Raises:
-        HostEnvironmentError: If the file is unreadable or corrupt.
+        HostEnvironmentError: If the file is unreadable, corrupt, or in a newer format.
     """
     try:
-        return _upgrade(msgspec.json.decode(home.state.read_bytes(), type=RecordedPlatformState))
+        return _upgrade(_decode(home))
     except FileNotFoundError:
         return RecordedPlatformState()
     except PermissionError:
@@ -130,6 +132,20 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
             f"{home.state} is corrupt ({error}) and contains the database passwords: "
             f"restore it, or choose another directory with --home"
         ) from None
+
+
+def _decode(home: PlatformHomeDirectory) -> RecordedPlatformState:
+    fields = msgspec.json.decode(home.state.read_bytes(), type=dict[str, Any])
+    if (found := msgspec.convert(fields.get("format", 1), int)) > FORMAT_VERSION:
+        raise HostEnvironmentError(
+            f"{home.state} has format {found}, but this version of Dockyard reads formats up to {FORMAT_VERSION}: "
+            f"use the newer version that wrote it, or choose another directory with --home"
+        )
+    try:
+        return msgspec.convert(fields, RecordedPlatformState)
+    except msgspec.ValidationError:
+        # Another version may have described the system with other fields. The next start records it again.
+        return msgspec.convert(fields | {"system": None}, RecordedPlatformState)
 
 
 def _upgrade(state: RecordedPlatformState) -> RecordedPlatformState:

@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 import asyncpg
 import msgspec
 
-from dockyard.db import connect
+from dockyard.db import connect_as_reader
 from dockyard.errors import UnavailableError
 from shop.audit.records import (
     AuditRecords,
@@ -227,7 +227,7 @@ async def _fill_cursors(service: str, database: Connection, cursors: list[TableC
 async def _open_snapshot(service: str, url: str) -> AsyncIterator[Connection]:
     """Connect to a service's database and yield the connection in a read-only REPEATABLE READ transaction."""
     with _translate_errors(service):
-        connection = await connect(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
+        connection = await connect_as_reader(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
     try:
         with _translate_errors(service):
             await connection.transaction(isolation="repeatable_read", readonly=True).start()

@@ -3,18 +3,20 @@
 import asyncio
 import signal
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 
+import asyncpg
 import httpx
 import pytest
 from sqlalchemy import MetaData, func, insert, select
 
 from dockyard import ConflictError, RecordedEvent
-from dockyard.db import Connection
+from dockyard.db import Connection, migrate
 from dockyard.eventsourcing import Projection, RebuildProgress, projection_updater
 from dockyard.eventsourcing.projection import for_each_batch
 from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP
 from dockyard.runtime import failpoints
+from tests.conftest import DatabaseFactory
 from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
 from tests.integration.eventsourcing.trips import Base, Trip, TripRow, TripService, run_trips
@@ -179,19 +181,44 @@ async def test_rebuild_reports_objects_that_depend_on_a_table(trips: TripService
         await rebuild(trips.view)
 
 
-async def test_rebuild_refuses_a_table_with_an_explicit_schema(url: str) -> None:
-    table = Base.metadata.tables["event_counts"].to_metadata(MetaData(), schema="public")
+async def test_rebuild_finds_the_tables_in_the_schema_of_the_role(make_database: DatabaseFactory) -> None:
+    url = await make_database("events")
+    connection = await asyncpg.connect(url)
+    await connection.execute("CREATE SCHEMA AUTHORIZATION CURRENT_USER")
+    await connection.close()
+    await migrate(url)
+    async with run_trips(url) as trips:
+        expected = await book(trips, "a", 2)
+        await trips.rows("UPDATE trip_rows SET status = 'damaged'")
+
+        await rebuild(trips.view)
+
+        assert await trips.rows(SELECT_TRIPS) == expected
+        assert await trips.rows("SELECT FROM pg_tables WHERE schemaname = 'public'") == []
+
+
+@pytest.mark.parametrize("uses_session", [True, False])
+async def test_rebuild_of_a_table_with_an_explicit_schema(uses_session: bool, url: str) -> None:
+    table = Base.metadata.tables["event_counts"].to_metadata(MetaData(), schema="Reports")
 
     async def apply(connection: Connection, events: Sequence[RecordedEvent]) -> None:
-        await connection.session.execute(insert(table).values(type="any", count=len(events)))
+        if uses_session:
+            await connection.session.execute(insert(table).values(type="any", count=len(events)))
+        else:
+            await connection.run("""INSERT INTO "Reports".event_counts VALUES ('any', 1)""")
 
     async with run_trips(url, background_tasks=False) as trips:
         await trips.request("t1")
+        await trips.rows("INSERT INTO event_counts VALUES ('any', 99)")
+        await trips.rows('CREATE SCHEMA "Reports"')
+        await trips.rows('ALTER TABLE event_counts SET SCHEMA "Reports"')
         projection = Projection(
             "qualified", Trip, [table], apply, for_each_batch(apply, None), lambda: trips.service.context
         )
-        with pytest.raises(ConflictError, match=r"public\.event_counts"):
+        with nullcontext() if uses_session else pytest.raises(ConflictError, match="used a live table"):
             await rebuild(projection)
+
+        assert await trips.rows('SELECT count FROM "Reports".event_counts') == [(1 if uses_session else 99,)]
 
 
 async def test_admin_api_lists_and_rebuilds_projections(trips: TripService, caplog: pytest.LogCaptureFixture) -> None:

@@ -78,6 +78,7 @@ def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[Not
     first, second = systems
     assert "the message is empty" in run_cli("migrate", "new", "notes", " ", **first.environ).stderr
     created = run_cli("migrate", "new", "notes", "add notes", **first.environ)
+    assert "no branches to merge" in run_cli("migrate", "merge", "notes", **first.environ).stdout
     assert "v1_add_notes.py" in created.stdout, created.stderr
     shutil.copytree(first.main.with_name("migrations"), second.main.with_name("migrations"))
     url, other_url = (system.run_json("up", "--detach")["services"]["notes"]["url"] for system in systems)

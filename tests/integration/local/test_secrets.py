@@ -14,6 +14,7 @@ from urllib.parse import quote, urlsplit
 import asyncpg
 import pytest
 
+from dockyard.db.postgres import connect_as_reader
 from dockyard.db.schema import migrate
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
@@ -36,7 +37,7 @@ SERVERS = PostgresAndRedisAddresses("postgres:5432", "redis:6379")
 PRIVILEGES_SQL = """
     SELECT DISTINCT privilege
       FROM pg_tables, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'TRIGGER']) AS privilege
-     WHERE schemaname = 'public' AND has_table_privilege(tablename, privilege)
+     WHERE schemaname = current_schema() AND has_table_privilege(tablename, privilege)
 """
 
 
@@ -246,6 +247,9 @@ def test_databases_accept_passwords_with_special_characters(directory: Path) -> 
 
 def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
     asyncio.run(SecretsDirectory(directory, SHOP).create_databases())
+    for name in ("order", "payment"):
+        owner = (directory / name / "database_url").read_text()
+        asyncio.run(fetch_rows(owner, "CREATE SCHEMA AUTHORIZATION CURRENT_USER"))
     for service in SERVICES:
         asyncio.run(migrate((directory / service.name / "database_url").read_text(), migrations_of(service.name)))
     report = asyncio.run(audit_databases(target_database_urls(directory), SystemClock(), 0, print))
@@ -264,7 +268,7 @@ def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
 
 
 async def fetch_rows(url: str, query: str) -> list[tuple[object, ...]]:
-    connection = await asyncpg.connect(url)
+    connection = await connect_as_reader(url)
     try:
         return [tuple(row) for row in await connection.fetch(query)]
     finally:

@@ -2,18 +2,23 @@
 
 import asyncio
 import os
+import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 import asyncpg
 import pytest
-from sqlalchemy import Column, Integer, MetaData, Table, Text
+from sqlalchemy import CheckConstraint, Column, ForeignKey, Integer, MetaData, Table, Text
 
 from dockyard.db.database import Database
 from dockyard.db.schema import SchemaMismatchError, check_schema, create_revision, find_schema_differences, migrate
 from dockyard.errors import StartupError
 from tests.conftest import DatabaseFactory
+from tests.integration.runtime.column_types import Colour
 
+ROOT = Path(__file__).parents[3]
+PROJECT_TEMPLATE = "libs/dockyard_cli/generator/templates/project/pyproject.toml.jinja"
 SCRIPT = """
 from alembic import op
 
@@ -133,6 +138,46 @@ async def test_generated_migrations_create_the_models_tables(make_database: Data
     await _execute(url, "SELECT colour FROM lamps; SELECT FROM outbox")
 
 
+@pytest.mark.parametrize("schema", ["public", "Lighting"])
+async def test_models_may_name_their_schema(schema: str, make_database: DatabaseFactory, tmp_path: Path) -> None:
+    url, metadata = await make_database("lamps"), MetaData(schema=schema)
+    lamps = Table("lamps", metadata, Column("id", Integer, primary_key=True))
+    Table("events", metadata, Column("lamp", ForeignKey(lamps.c.id)), schema="history")
+    await _execute(url, "CREATE SCHEMA foreign_tool; CREATE TABLE foreign_tool.notes ()")
+
+    await create_revision(url, metadata, tmp_path, "add lamps")
+    await migrate(url, tmp_path)
+
+    assert await find_schema_differences(url, metadata, tmp_path) == []
+    await _execute(url, f'SELECT FROM "{schema}".lamps, history.events, events, foreign_tool.notes')
+
+
+async def test_a_migration_may_create_the_schema_of_its_role(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    url, directory = await make_database("lamps"), write_migrations(tmp_path, 1)
+    script = directory / "versions" / "0001_lamps.py"
+    script.write_text(script.read_text() + '    op.execute("CREATE SCHEMA AUTHORIZATION CURRENT_USER")\n')
+
+    assert await migrate(url, directory)
+    assert not await migrate(url, directory)
+    await _check(url, directory)
+
+
+@pytest.mark.parametrize("configuration", ["pyproject.toml", PROJECT_TEMPLATE])
+async def test_generated_migrations_pass_the_lint(
+    configuration: str, make_database: DatabaseFactory, tmp_path: Path
+) -> None:
+    shutil.copy(ROOT / configuration, tmp_path / "pyproject.toml")
+    url, directory = await make_database("lamps"), tmp_path / "migrations"
+    colours = ", ".join(f"'colour {number}'" for number in range(20))
+    lamps = Table("lamps", MetaData(), Column("colour", Colour), CheckConstraint(f"colour IN ({colours})"))
+
+    await create_revision(url, lamps.metadata, directory, "add lamps")
+    await create_revision(url, lamps.metadata, directory, "change nothing " * 10)
+
+    for arguments in (["check"], ["format", "--check"]):
+        await asyncio.to_thread(subprocess.run, [sys.executable, "-m", "ruff", *arguments], cwd=tmp_path, check=True)
+
+
 async def test_a_replaced_migration_is_not_taken_as_applied(make_database: DatabaseFactory, tmp_path: Path) -> None:
     url, empty_url, directory = await make_database("lamps"), await make_database("empty"), tmp_path / "migrations"
     lamps = Table("lamps", MetaData(), Column("id", Integer, primary_key=True))
@@ -142,10 +187,10 @@ async def test_a_replaced_migration_is_not_taken_as_applied(make_database: Datab
 
     applied.unlink()
     await create_revision(empty_url, lamps.metadata, directory, "second attempt")
-    await migrate(url, directory)
 
-    with pytest.raises(SchemaMismatchError, match=r"v2_\w+, whose migration was deleted or replaced"):
-        await _check(url, directory)
+    for refuse in (migrate, _check):
+        with pytest.raises(SchemaMismatchError, match=r"v2_\w+, whose migration was deleted or replaced"):
+            await refuse(url, directory)
 
 
 async def test_service_process_generates_and_applies_a_migration(
@@ -183,7 +228,7 @@ async def test_migrating_a_service_without_migrations_fails(make_database: Datab
 async def test_blocked_migration_times_out_and_names_the_blocker(
     is_prepared: bool, make_database: DatabaseFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("dockyard.db.schema.LOCK_TIMEOUT_MS", 50)
+    monkeypatch.setattr("dockyard.db.schema.LOCK_TIMEOUTS_MS", (50, 50))
     monkeypatch.setattr("dockyard.db.schema.LOCK_RETRY_DELAY_SECONDS", 0.01)
     url, after = await make_database("lamps"), write_migrations(tmp_path / "after", 2)
     await migrate(url, write_migrations(tmp_path / "before", 1))

@@ -1,4 +1,4 @@
-"""The Alembic environment. `dockyard.db.schema` passes it its options and a connection in an open transaction."""
+"""The Alembic environment. `dockyard.db.migration_history` passes it its options and a connection."""
 
 from alembic import context
 
