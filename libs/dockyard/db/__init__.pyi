@@ -9,6 +9,7 @@ from .connection import Row as Row
 from .connection import Rows as Rows
 from .database import Database as Database
 from .postgres import connect as connect
+from .postgres import connect_as_reader as connect_as_reader
 from .purge import PurgeTask as PurgeTask
 from .purge import purge_by_id_range as purge_by_id_range
 from .schema import find_schema_differences as find_schema_differences

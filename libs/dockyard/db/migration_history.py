@@ -49,7 +49,7 @@ class SchemaMismatchError(StartupError):
 
 @dataclass(slots=True)
 class CommittedPart:
-    """What the failed runs of one migration have committed, which only an `autocommit_block` makes possible.
+    """The part of a migration that its failed runs have committed, which only an `autocommit_block` makes possible.
 
     Attributes:
         statements: The digests of the statements that the next run skips.

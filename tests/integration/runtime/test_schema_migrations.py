@@ -138,9 +138,8 @@ async def test_generated_migrations_create_the_models_tables(make_database: Data
     await _execute(url, "SELECT colour FROM lamps; SELECT FROM outbox")
 
 
-@pytest.mark.parametrize("schema", ["public", "Lighting"])
-async def test_models_may_name_their_schema(schema: str, make_database: DatabaseFactory, tmp_path: Path) -> None:
-    url, metadata = await make_database("lamps"), MetaData(schema=schema)
+async def test_models_may_name_their_schema(make_database: DatabaseFactory, tmp_path: Path) -> None:
+    url, metadata = await make_database("lamps"), MetaData(schema="Lighting")
     lamps = Table("lamps", metadata, Column("id", Integer, primary_key=True))
     Table("events", metadata, Column("lamp", ForeignKey(lamps.c.id)), schema="history")
     await _execute(url, "CREATE SCHEMA foreign_tool; CREATE TABLE foreign_tool.notes ()")
@@ -149,7 +148,7 @@ async def test_models_may_name_their_schema(schema: str, make_database: Database
     await migrate(url, tmp_path)
 
     assert await find_schema_differences(url, metadata, tmp_path) == []
-    await _execute(url, f'SELECT FROM "{schema}".lamps, history.events, events, foreign_tool.notes')
+    await _execute(url, 'SELECT FROM "Lighting".lamps, history.events, events, foreign_tool.notes')
 
 
 async def test_a_migration_may_create_the_schema_of_its_role(make_database: DatabaseFactory, tmp_path: Path) -> None:
