@@ -3,7 +3,7 @@
 Each mutant quotes source code and needs updating when that code changes, so only the core logic is covered.
 """
 
-from tests.mutants.definitions import access, barrier, contracts, domains, execution, resilience, sagas
+from tests.mutants.definitions import access, barrier, contracts, domains, execution, migrations, resilience, sagas
 from tests.mutants.mutant import Mutant
 
 MUTANTS: tuple[Mutant, ...] = (
@@ -14,4 +14,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *domains.MUTANTS,
     *access.MUTANTS,
     *contracts.MUTANTS,
+    *migrations.MUTANTS,
 )
