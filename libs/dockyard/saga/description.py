@@ -1,0 +1,102 @@
+"""The steps of a saga version as JSON data, and the differences between two such descriptions.
+
+A description has everything that determines how a saga's log is read and which command is sent where. It omits what
+may change while sagas are in flight: timeouts, retry policies, concurrency limits and the bodies of functions.
+Descriptions are stored, so a change to their form needs a migration.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from itertools import groupby
+from typing import TypedDict
+
+from dockyard.execution.barrier import Operation
+from dockyard.saga.definition import EXTERNAL, LOCAL, ExternalStepCall, RemoteCall, SagaPlan, Step
+
+
+class StepDescription(TypedDict):
+    """One step of a saga's plan.
+
+    Attributes:
+        name: The name of the step in the saga log.
+        stage: The position in the execution order, from 0. Steps with the same stage run in parallel.
+        kind: `compensatable`, `pivot` or `retriable`.
+        participant: The service that is called, or `(local)` or `(external)`.
+        action: The name of the participant's action. Empty for a local or external step.
+        key: The name of the step in idempotency records.
+        operation: `do`, `confirm` or `undo`.
+        mode: `immediate`, `reserve` (TCC) or `prepare` (two-phase commit). Empty for a local or external step.
+        has_compensation: Whether the step is compensated. For the first step, whether the saga has `on_failure`.
+    """
+
+    name: str
+    stage: int
+    kind: str
+    participant: str
+    action: str
+    key: str
+    operation: str
+    mode: str
+    has_compensation: bool
+
+
+def describe_steps(plan: SagaPlan) -> list[StepDescription]:
+    """Return a plan's steps in execution order. Parallel steps are sorted by name, since their order has no effect."""
+    return [
+        _describe_step(step, stage)
+        for stage, group in enumerate(plan.groups())
+        for step in sorted(group, key=lambda step: step.name)
+    ]
+
+
+def find_differences(old: Sequence[StepDescription], new: Sequence[StepDescription]) -> list[str]:
+    """Return a sentence, without a full stop, for each change from `old` to `new`. Equal descriptions give none."""
+    old_steps, new_steps = ({step["name"]: step for step in steps} for steps in (old, new))
+    kept = [name for name in old_steps if name in new_steps]
+    differences = [f"step {name} was removed" for name in old_steps if name not in new_steps]
+    differences += [f"step {name} was added" for name in new_steps if name not in old_steps]
+    for name in kept:
+        differences += _find_step_differences(old_steps[name], new_steps[name])
+    old_order, new_order = _format_order(old, kept), _format_order(new, kept)
+    if old_order != new_order:
+        differences.append(f"the order of the steps changed from [{old_order}] to [{new_order}]")
+    return differences
+
+
+def _describe_step(step: Step, stage: int) -> StepDescription:
+    call = step.do
+    return StepDescription(
+        name=step.name,
+        stage=stage,
+        kind=step.kind.value,
+        participant=call.participant,
+        action=call.action.name if isinstance(call, RemoteCall) else "",
+        key=step.name if isinstance(call, ExternalStepCall) else call.key,
+        operation=(call.operation if isinstance(call, RemoteCall) else Operation.DO).value,
+        mode=call.mode.value if isinstance(call, RemoteCall) else "",
+        has_compensation=step.compensation is not None,
+    )
+
+
+def _find_step_differences(old: StepDescription, new: StepDescription) -> Iterator[str]:
+    step = f"step {old['name']}"
+    if _format_call(old) != _format_call(new):
+        yield f"{step} changed from {_format_call(old)} to {_format_call(new)}"
+    if old["key"] != new["key"]:
+        yield f"the idempotency key of {step} changed from {old['key']} to {new['key']}"
+    if old["kind"] != new["kind"]:
+        yield f"{step} changed from {old['kind']} to {new['kind']}"
+    elif old["has_compensation"] != new["has_compensation"]:
+        compensation = "the `on_failure` function" if old["stage"] == 0 else f"the compensation of {step}"
+        yield f"{compensation} was {'added' if new['has_compensation'] else 'removed'}"
+
+
+def _format_call(step: StepDescription) -> str:
+    if step["participant"] in {LOCAL, EXTERNAL}:
+        return "a local function" if step["participant"] == LOCAL else "an external function"
+    return f"{step['participant']}.{step['action']} ({step['operation']}, {step['mode']})"
+
+
+def _format_order(steps: Sequence[StepDescription], names: Collection[str]) -> str:
+    """Return the order of the named steps, such as `start, flight + hotel, pay`."""
+    stages = groupby((step for step in steps if step["name"] in names), key=lambda step: step["stage"])
+    return ", ".join(" + ".join(step["name"] for step in stage) for _, stage in stages)
