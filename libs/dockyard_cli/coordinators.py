@@ -11,6 +11,7 @@ from dockyard_cli.admin_api import AdminApi, admin_api_at, discover_services, qu
 from dockyard_cli.options_and_output import print_stderr
 
 TRANSACTIONS_PATH = "/v1/transactions"
+VERSIONS_PATH = f"{TRANSACTIONS_PATH}/versions"
 
 
 def find_coordinators(home: Path, url: str = "") -> Sequence[AdminApi]:

@@ -15,6 +15,7 @@ from fastapi import Form, HTTPException
 from pydantic import ValidationError
 
 from dockyard.runtime import SystemClock
+from dockyard.saga.admin.types import VersionList, VersionSummary
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
@@ -63,6 +64,19 @@ async def visitor(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterat
         serve_http(running.service.admin_app) as admin,
         asyncio.TaskGroup() as group,
     ):
+
+        @running.service.admin_app.get("/v1/transactions/versions")
+        async def list_versions() -> VersionList:
+            version = VersionSummary(
+                kind="checkout",
+                version=2,
+                unfinished=3,
+                parked=1,
+                oldest_started_at=SystemClock().now(),
+                differences=["the version is not declared"],
+            )
+            return VersionList([version])
+
         issuer.discovery |= {"authorization_endpoint": f"{issuer.url}/login", "token_endpoint": f"{issuer.url}/token"}
         settings = ConsoleSettings(
             url=f"{ORIGIN}/console",
@@ -111,6 +125,15 @@ async def test_the_overview_shows_each_replica_and_no_experiment_exists(visitor:
     assert '<span class="badge good">ready</span>' in overview and "Kill" not in overview
     for path in ("/faults", "/audit", "/playground/orders", "/playground/load"):
         assert (await visitor.http.post(f"/console{path}", headers=SAME_ORIGIN)).status_code == 404
+
+
+async def test_the_transactions_page_counts_unfinished_sagas_by_version(visitor: Visitor) -> None:
+    await visitor.sign_in("operator")
+
+    page = (await visitor.http.get("/console/transactions")).text
+
+    assert ">checkout v2</a>" in page
+    assert "A replica of order cannot run them: the version is not declared" in page
 
 
 async def test_a_callback_that_this_browser_did_not_start_is_refused(visitor: Visitor) -> None:

@@ -1,6 +1,6 @@
 """Tests of the code that the how-to guides include, and of the commands that they name."""
 
-import json
+import os
 import re
 import runpy
 import shlex
@@ -27,7 +27,7 @@ from tests.integration.edge.servers import serve_http
 from tests.postgres_servers import server_directory
 from tests.redis_namespace import NAMESPACE
 from tests.running_service import rows, run_service
-from tests.waiting import until
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 GUIDES = ROOT / "docs/how-to"
 TRIP = {"hotel_id": "ritz", "flight_id": "LH400", "people": 2, "budget": 1000}
@@ -37,11 +37,6 @@ async def framework_database(make_database: DatabaseFactory) -> str:
     url = await make_database("guide")
     await migrate(url)
     return url
-
-
-def list_transactions(system: RunningSystem, *options: str) -> str:
-    command = [sys.executable, "-m", "dockyard_cli", "tx", "list", "--home", str(system.platform.home.path), *options]
-    return subprocess.check_output(command, text=True)
 
 
 @pytest.mark.sweep
@@ -60,11 +55,22 @@ def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
 
             # The mistake that the guide warns of: version 2 is deployed without version 1.
             shutil.copy(ROOT / "examples/how_to/saga_versions.py", saga)
-            system.restart("trips")
+            system.stop("trips")
             system.restart("flights")
-            assert "book-trip v1" in list_transactions(system)
-            (stranded,) = json.loads(list_transactions(system, "--json"))["transactions"]
-            assert f"`{stranded['waits_for']}`" in (GUIDES / "add-a-saga-step.md").read_text()
+            environ = os.environ | system.platform.environment("trips")
+            command = [sys.executable, "-m", "dockyard", "trips"]
+            refused = subprocess.run(
+                command,
+                cwd=travel,
+                env=environ,
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=WAIT_TIMEOUT_SECONDS,
+            )
+            (message,) = re.findall(r"```text\n(.*)\n```", (GUIDES / "add-a-saga-step.md").read_text())
+            assert refused.returncode == 3
+            assert f"trips cannot start: {message}" in refused.stderr
 
             code = main.read_text().replace("coordinator(booking, tcc_booking)", "coordinator(*ALL_VERSIONS)")
             main.write_text(code.replace("from trips.saga import ", "from trips.saga import ALL_VERSIONS, "))

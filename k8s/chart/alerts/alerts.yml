@@ -89,6 +89,11 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: {{ $value }} {{ $labels.component }} need an operator"}
+      - alert: SagasStranded
+        expr: max by (service) (dockyard_sagas_stranded) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations: {summary: "{{ $labels.service }}: {{ $value }} sagas wait for a release that declares their steps"}
       - alert: ProcessingLagHigh
         expr: max by (service, component) (dockyard_lag_seconds{component!~"task .*"}) > 60
         for: 1m

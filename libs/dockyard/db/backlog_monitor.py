@@ -3,7 +3,7 @@
 See docs/observability.md.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from sqlalchemy import TextClause, text
@@ -36,6 +36,7 @@ class BacklogMonitor:
         queries: Each returns rows of component name, lag in seconds, unfinished items and items that need an operator.
         clock: Times the polls.
         interval_seconds: The poll interval while there is unfinished work. Otherwise it is `POLL_INTERVAL_SECONDS`.
+        values: The values of the queries' parameters.
     """
 
     def __init__(
@@ -44,9 +45,11 @@ class BacklogMonitor:
         queries: Sequence[TextClause],
         clock: Clock,
         interval_seconds: float = POLL_INTERVAL_SECONDS,
+        values: Mapping[str, object] | None = None,
     ) -> None:
         self._database = database
         self._query = text(" UNION ALL ".join(f"({query.text})" for query in queries))
+        self._values = values or {}
         self._clock = clock
         self._interval_seconds = interval_seconds
 
@@ -68,7 +71,7 @@ class BacklogMonitor:
             UnavailableError: If the database is unavailable.
         """
         async with self._database.read() as connection:
-            rows = await connection.execute(self._query)
+            rows = await connection.execute(self._query, self._values)
         for component, seconds, unfinished, parked in rows:
             lag_registry.report_lag(component, max(seconds, 0.0), self._clock)
             metrics.BACKLOG_ITEMS.labels(component).set(unfinished)

@@ -384,6 +384,12 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="For development only: time that is added to the timeouts that a process at a breakpoint would"
         " exceed. `dockyard dev --except` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
     )
+    abandon_changed_sagas: bool = Field(
+        default=False,
+        description="For development only: at startup, close the unfinished sagas whose steps were changed or removed,"
+        " without compensation. `dockyard dev --abandon-sagas` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
+        " 127.0.0.1.",
+    )
     failpoint: str = Field(
         default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
     )
@@ -399,15 +405,15 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
             raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
         return namespace
 
-    @field_validator("breakpoint_seconds")
+    @field_validator("breakpoint_seconds", "abandon_changed_sagas")
     @classmethod
-    def _refuse_outside_development(cls, seconds: float, info: ValidationInfo) -> float:
-        # In production, a frozen process would keep its locks and its sagas for this long.
-        if seconds and not (info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"):
+    def _refuse_outside_development(cls, value: float | bool, info: ValidationInfo) -> float | bool:
+        # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
+        if value and not (info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"):
             raise PydanticCustomError(
-                "breakpoint_seconds", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
+                "development_only", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
             )
-        return seconds
+        return value
 
     @field_validator("peer_secrets", mode="before")
     @classmethod

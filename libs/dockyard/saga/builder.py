@@ -122,6 +122,7 @@ class Saga(Generic[InputT]):
         input: The type of the input: a Pydantic model, dataclass, msgspec struct or protobuf message.
         version: An instance always runs on the version that it started with. To change the steps or their names,
             declare a new version, and keep passing the old one to the coordinator until its instances have ended.
+            Otherwise the service refuses to start.
         sensitive: The top-level fields of the input that are erased from the database when the saga ends.
         retry: The default retry policy before the pivot: 14 attempts, up to 2 seconds apart.
         completion_retry: The default retry policy of the pivot and later steps, and the policy of compensations: 60

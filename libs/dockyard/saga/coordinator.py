@@ -26,6 +26,7 @@ from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime
 from dockyard.saga.step_invoker import CommandContext
+from dockyard.saga.versions import DeclaredSagas, register_sagas
 from dockyard.transaction import Transaction
 from dockyard.validation import TRANSACTION_ID
 
@@ -40,13 +41,18 @@ SUFFIX_PATTERN = re.compile(r"(/[A-Za-z0-9_-]{1,40}){0,4}")
 class RunningCoordinator:
     """The parts of a coordinator that exist while its service runs."""
 
-    def __init__(
-        self, context: ServiceContext, sagas: Mapping[tuple[str, int], CompiledSaga], source: TransactionSource | None
-    ) -> None:
-        self.runtime = CoordinatorRuntime(context, sagas)
+    def __init__(self, context: ServiceContext, declared: DeclaredSagas, source: TransactionSource | None) -> None:
+        self.runtime = CoordinatorRuntime(context, declared)
         self.outcomes = OutcomeService(self.runtime, source)
         self.admin = TransactionAdmin(self.runtime, source)
         context.get(CoordinatorDirectory).add(context.name, self.outcomes)
+
+
+async def open_coordinator(
+    context: ServiceContext, sagas: Mapping[tuple[str, int], CompiledSaga], source: TransactionSource | None
+) -> RunningCoordinator:
+    """Create the coordinator of one run. Raises `StartupError` if its sagas would strand unfinished ones."""
+    return RunningCoordinator(context, await register_sagas(context, sagas), source)
 
 
 def compile_sagas(sagas: Sequence[Saga[Any]]) -> dict[tuple[str, int], CompiledSaga]:
@@ -112,6 +118,7 @@ class Coordinator:
 
         Raises:
             NotFoundError: If there is no such saga.
+            UnavailableError: If the saga is undecided, and this replica does not declare the steps it started with.
         """
         if not code:
             raise ValueError("an abort needs a code, such as 'cancel-requested'")

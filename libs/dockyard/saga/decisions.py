@@ -23,7 +23,12 @@ RECORD = text(
     """
 ).bindparams(*text_arrays("saga_ids", "decisions"))
 WITHDRAW = text("UPDATE sagas SET decision = '' WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
-LOCK = text("SELECT saga, version, status, decision, input::text FROM sagas WHERE saga_id = :saga_id FOR UPDATE")
+LOCK = text(
+    """
+    SELECT saga, version, steps_hash, status, outcome, decision, input::text FROM sagas
+     WHERE saga_id = :saga_id FOR UPDATE
+    """
+)
 ABORT = text(
     "UPDATE sagas SET decision = 'abort', abort_code = :code, abort_message = :message WHERE saga_id = :saga_id"
 )
@@ -56,7 +61,7 @@ async def withdraw_commits(connection: Connection, saga_ids: Sequence[str]) -> N
 
 
 async def lock(connection: Connection, saga_id: str) -> Row:
-    """Lock a saga's row, and return its saga, version, status, decision and input. Raises `NotFoundError`."""
+    """Lock a saga's row, and return the columns that `LOCK` selects. Raises `NotFoundError`."""
     row: Row | None = (await connection.execute(LOCK, {"saga_id": saga_id})).one_or_none()
     if row is None:
         raise NotFoundError(f"saga {saga_id} not found")

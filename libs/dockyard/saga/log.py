@@ -36,6 +36,7 @@ class SagaInstance(msgspec.Struct, frozen=True):
         owner_token: The fencing token of the process that may write the saga's log (`dockyard.cluster`). With 0, any
             process may take the saga over.
         sensitive: The top-level keys that are erased from the stored input when the saga ends. It is not loaded.
+        steps_hash: Identifies the steps that the saga started with. See `dockyard.saga.versions`.
     """
 
     saga_id: str
@@ -47,6 +48,7 @@ class SagaInstance(msgspec.Struct, frozen=True):
     trace_context: Context | None = None
     owner_token: int = 0
     sensitive: tuple[str, ...] = ()
+    steps_hash: str = ""
 
 
 class LogRecord(msgspec.Struct, frozen=True):

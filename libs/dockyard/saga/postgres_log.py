@@ -30,16 +30,18 @@ from dockyard.telemetry.logs import get_logger
 # Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
 INSERT_SAGAS = text(
     """
-    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token, sensitive)
+    INSERT INTO sagas
+           (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token, sensitive, steps_hash)
     SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token,
-           string_to_array(sensitive, ',')
-      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens, :sensitive)
-           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token, sensitive)
+           string_to_array(sensitive, ','), steps_hash
+      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens, :sensitive,
+                  :steps_hashes)
+           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token, sensitive, steps_hash)
     ON CONFLICT (saga_id) DO NOTHING
     RETURNING saga_id
     """
 ).bindparams(
-    *text_arrays("saga_ids", "sagas", "inputs", "traceparents", "sensitive"),
+    *text_arrays("saga_ids", "sagas", "inputs", "traceparents", "sensitive", "steps_hashes"),
     *integer_arrays("versions"),
     *timestamp_arrays("started_at"),
     *bigint_arrays("owner_tokens"),
@@ -102,12 +104,13 @@ SELECT_UNFINISHED = text(
     """
     SELECT saga_id, owner_token FROM sagas
      WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:excluded_owners)
+       AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
      ORDER BY saga_id LIMIT :limit
     """
-).bindparams(*bigint_arrays("excluded_owners"))
+).bindparams(*bigint_arrays("excluded_owners"), *text_arrays("runnable_keys"))
 SELECT_BY_ID = text(
     """
-    SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token FROM sagas
+    SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token, steps_hash FROM sagas
      WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
     """
 ).bindparams(*text_arrays("saga_ids"))
@@ -136,6 +139,7 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
         "started_at": [instance.started_at for instance in unique],
         "owner_tokens": [instance.owner_token for instance in unique],
         "sensitive": [",".join(instance.sensitive) for instance in unique],
+        "steps_hashes": [instance.steps_hash for instance in unique],
     }
     return [first_by_id[saga_id] for saga_id in (await connection.execute(INSERT_SAGAS, columns)).column()]
 
@@ -222,10 +226,17 @@ async def _resolve_resumed_statuses(
 
 
 class PostgresSagaLog:
-    """A saga log stored in PostgreSQL, in the tables `sagas` and `saga_log`."""
+    """A saga log stored in PostgreSQL, in the tables `sagas` and `saga_log`.
 
-    def __init__(self, database: Database) -> None:
+    Args:
+        database: The coordinator's database.
+        runnable_keys: Limits `list_unfinished` to the sagas that this replica can run, so that it does not load the
+            others in every sweep. See `DeclaredSagas.runnable_keys`.
+    """
+
+    def __init__(self, database: Database, runnable_keys: Sequence[str] | None = None) -> None:
         self._database = database
+        self._runnable_keys = runnable_keys
         self._unreadable: set[tuple[str, int]] = set()
 
     async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
@@ -243,7 +254,12 @@ class PostgresSagaLog:
     async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
         """Return one page of the sagas that are neither ended nor parked, as owner tokens by saga id."""
         async with self._database.read() as connection:
-            params = {"after": after, "limit": limit, "excluded_owners": list(excluded_owners)}
+            params = {
+                "after": after,
+                "limit": limit,
+                "excluded_owners": list(excluded_owners),
+                "runnable_keys": self._runnable_keys,
+            }
             return dict(map(tuple, await connection.execute(SELECT_UNFINISHED, params)))
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
@@ -265,15 +281,22 @@ class PostgresSagaLog:
         """
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in records]
-            return StoredSaga(self._decode_instance(*row), row.status, decoded)
+            return StoredSaga(_decode_instance(row), row.status, decoded)
         except msgspec.MsgspecError:  # A newer release may have written an entry type that this one does not know.
             if (row.saga, row.version) not in self._unreadable:
                 self._unreadable.add((row.saga, row.version))
                 log.exception("saga log cannot decode a saga", extra={"saga_id": row.saga_id, "saga": row.saga})
             return None
 
-    def _decode_instance(
-        self, saga_id: str, saga: str, version: int, _: str, body: str, traceparent: str, at: Any, owner_token: int
-    ) -> SagaInstance:
-        saga_input = msgspec.json.decode(body)
-        return SagaInstance(saga_id, saga, version, saga_input, traceparent, at, owner_token=owner_token)
+
+def _decode_instance(row: Any) -> SagaInstance:
+    return SagaInstance(
+        row.saga_id,
+        row.saga,
+        row.version,
+        msgspec.json.decode(row.input),
+        row.traceparent,
+        row.started_at,
+        owner_token=row.owner_token,
+        steps_hash=row.steps_hash,
+    )

@@ -14,8 +14,8 @@ from sqlalchemy import text
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.core.watcher import Watcher
-from dockyard.db.backlog_monitor import BacklogMonitor
-from dockyard.db.batch_sql import text_arrays
+from dockyard.db.backlog_monitor import POLL_INTERVAL_SECONDS, BacklogMonitor
+from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.purge import PurgeTask
 from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.execution.cohorts import CohortScheduler
@@ -34,8 +34,10 @@ from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from dockyard.saga.remote_participant import create_remote_participant
 from dockyard.saga.retention import saga_purge
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
-from dockyard.saga.state_machine import SagaState, fold
+from dockyard.saga.state_machine import COMPENSATED, SagaState, fold
 from dockyard.saga.timeline import describe_state
+from dockyard.saga.versions import DeclaredSagas
+from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
 
@@ -48,15 +50,24 @@ SAGA_BACKLOG = text(
     """
 )
 # A few slow sagas are normal. This lag is the age of the oldest one after 50 of them, so it shows a general stall.
+# Sagas that wait for another release are left out, or they would cause backpressure after a rollback.
 STALLED_SAGA_BACKLOG = text(
     """
     SELECT 'stalled sagas', coalesce(max(extract(epoch FROM now() - started_at)), 0)::float8, count(*), 0
       FROM (SELECT started_at FROM sagas WHERE status IN ('running', 'compensating')
+               AND concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys)
              ORDER BY started_at OFFSET 50) AS waiting
     """
 )
 # Short, because a service may apply backpressure when sagas stall.
 STALL_POLL_INTERVAL_SECONDS = 1.0
+COUNT_STRANDED = text(
+    """
+    SELECT count(*) FROM sagas
+     WHERE status IN ('running', 'compensating') AND owner_token <> ALL(:peer_tokens)
+       AND concat_ws(' ', saga, version, steps_hash) <> ALL(:runnable_keys)
+    """
+).bindparams(*bigint_arrays("peer_tokens"), *text_arrays("runnable_keys"))
 SELECT_CHANGES = text(
     """
     SELECT saga_id, status, abort_code, abort_message FROM sagas
@@ -83,10 +94,11 @@ class _Change:
 class CoordinatorRuntime:
     """The components that run a service's sagas during one run of the service."""
 
-    def __init__(self, context: ServiceContext, sagas: Mapping[tuple[str, int], CompiledSaga]) -> None:
+    def __init__(self, context: ServiceContext, declared: DeclaredSagas) -> None:
         self.context = context
-        self.sagas = sagas
-        self.log = PostgresSagaLog(context.reserved_database)
+        self.declared = declared
+        sagas = declared.sagas
+        self.log = PostgresSagaLog(context.reserved_database, declared.runnable_keys)
         self._cohorts: set[CohortScheduler] = set()
         settings = context.settings
         self.participants = {
@@ -129,10 +141,13 @@ class CoordinatorRuntime:
         context = self.context
         database, clock, settings = context.database, context.clock, context.settings
         purge = saga_purge(database, settings.transaction_history_retention_days, clock)
+        runnable = {"runnable_keys": self.declared.runnable_keys}
+        stall_monitor = BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS, runnable)
         context.add_task(self._run_executor)
         context.add_task(self.isolation.run)
         context.add_task(BacklogMonitor(database, [SAGA_BACKLOG], clock).run)
-        context.add_task(BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS).run)
+        context.add_task(stall_monitor.run)
+        context.add_task(self._report_stranded_sagas)
         context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
         context.on_drain(self.executor.drain)
         for participant in self.participants.values():
@@ -148,6 +163,27 @@ class CoordinatorRuntime:
                 running.cancel()
             await self.context.membership.leave()
 
+    async def _report_stranded_sagas(self) -> None:
+        reported = 0
+        while True:
+            with suppress(UnavailableError):  # The components that need the database already report an outage.
+                count = await self.count_stranded_sagas()
+                metrics.SAGAS_STRANDED.set(count)
+                if count > reported:
+                    message = "sagas wait for a replica that declares their steps; see `dockyard tx versions`"
+                    log.warning(message, extra={"count": count})
+                reported = count
+            await self.context.clock.sleep(POLL_INTERVAL_SECONDS)
+
+    async def count_stranded_sagas(self) -> int:
+        """Count the sagas that this replica cannot run because of their steps, and that no other replica is running."""
+        membership = self.context.membership
+        if not membership.token:
+            return 0  # Without a lease, this replica does not know which others are alive.
+        params = {"peer_tokens": list(membership.peer_tokens), "runnable_keys": self.declared.runnable_keys}
+        async with self.context.database.read() as connection:
+            return int(await connection.scalar(COUNT_STRANDED, params))
+
     def start(self, tx: Transaction, saga: CompiledSaga, saga_id: str, saga_input: Any) -> None:
         """Store a new saga when `tx` is flushed, and run it on this replica after the commit."""
         self.isolation.check()
@@ -161,6 +197,7 @@ class CoordinatorRuntime:
             get_current(),
             self.context.membership.token,
             saga.declaration.sensitive,
+            self.declared.hashes[saga.plan.name, saga.plan.version],
         )
         check_size(msgspec.json.encode(instance.input), f"the input of saga {instance.saga}", SAGA_VALUE_BYTES_MAX)
         if contains_nul(instance.input):
@@ -182,12 +219,14 @@ class CoordinatorRuntime:
     def _can_take_over(self, stored: StoredSaga) -> bool:
         instance, records = stored.instance, stored.records
         key = (instance.saga, instance.version)
+        if (saga := self.find_definition(instance)) is None:
+            return False
         idle_time = self.context.clock.now() - (records[-1].at if records else instance.started_at)
-        if key not in self.sagas or idle_time.total_seconds() >= UNDECODABLE_WAIT_SECONDS:
-            return True  # The executor reports an unknown definition.
+        if idle_time.total_seconds() >= UNDECODABLE_WAIT_SECONDS:
+            return True
         results = {record.entry.step: record.entry.result for record in records if isinstance(record.entry, StepDone)}
         try:
-            self.sagas[key].check_decodable(instance.input, results)
+            saga.check_decodable(instance.input, results)
         except InvalidRequestError as error:
             if key not in self._undecodable_definitions:
                 self._undecodable_definitions.add(key)
@@ -199,7 +238,11 @@ class CoordinatorRuntime:
     async def abort(self, tx: Transaction, saga_id: str, failure: Failure) -> bool:
         """Decide in `tx` to compensate a saga, and return whether the saga can no longer complete."""
         row = await decisions.lock(tx.connection, saga_id)
-        saga = self.get_definition(row.saga, row.version)
+        saga = self.declared.find(row.saga, row.version, row.steps_hash)
+        if saga is None:
+            if row.decision == Decision.OPEN and row.status != ENDED:
+                raise other_steps_error(row.saga, row.version)
+            return bool(row.decision == Decision.ABORT or row.outcome == COMPENSATED)
         if row.decision == Decision.COMMIT or not saga.is_abortable:
             return False
         if row.decision == Decision.OPEN and row.status != ENDED:
@@ -237,11 +280,9 @@ class CoordinatorRuntime:
                     return change.status
         return await self._load_status(saga_id)
 
-    def get_definition(self, name: str, version: int) -> CompiledSaga:
-        """Return a saga's definition. Raises `UnavailableError` if only other replicas have it."""
-        if (name, version) not in self.sagas:
-            raise UnavailableError(f"this replica does not have version {version} of {name}", code="history-unreadable")
-        return self.sagas[name, version]
+    def find_definition(self, instance: SagaInstance) -> CompiledSaga | None:
+        """Return the definition with the steps that a saga started with, or None if this replica lacks it."""
+        return self.declared.find(instance.saga, instance.version, instance.steps_hash)
 
     async def load(self, saga_id: str) -> StoredSaga | None:
         """Load a saga with its log. Raises `UnavailableError` if this replica cannot decode the log."""
@@ -260,7 +301,10 @@ class CoordinatorRuntime:
 
     def _to_status(self, instance: SagaInstance, state: SagaState) -> SagaStatus:
         failure = Failure(state.undo.code, state.undo.message) if state.undo else None
-        mode = self.get_definition(instance.saga, instance.version).mode
+        # A status needs no steps, and all versions of a saga have the same mode.
+        mode = next((saga.mode for saga in self.declared.sagas.values() if saga.plan.name == instance.saga), None)
+        if mode is None:
+            raise other_steps_error(instance.saga, instance.version)
         return SagaStatus(describe_state(state), failure, state.results, mode)
 
     def _on_stop(self, instance: SagaInstance, state: SagaState) -> None:
@@ -279,6 +323,15 @@ class CoordinatorRuntime:
     def _on_remote_change(self, saga_id: str, change: _Change) -> None:
         if change.abort is not None:
             self.executor.request_cancel(saga_id, change.abort.message, change.abort.code)
+
+
+def other_steps_error(name: str, version: int) -> UnavailableError:
+    """Return the error for a request that needs the steps of a saga, which only other replicas may have."""
+    return UnavailableError(
+        f"this replica does not declare version {version} of {name} with the steps that the saga started with;"
+        " retry on a replica that does, or see `dockyard tx versions`",
+        code="history-unreadable",
+    )
 
 
 def participants_of(*sagas: CompiledSaga) -> list[str]:

@@ -19,7 +19,7 @@ from dockyard.saga.admin.types import (
 )
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import Decision, LocalCall, RemoteCall, SagaPlan, Step, StepKind
-from dockyard.saga.log import LogRecord, StoredSaga
+from dockyard.saga.log import ENDED, LogRecord, StoredSaga
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -123,18 +123,27 @@ def _describe_failure(state: SagaState) -> str:
 
 
 def summarise_undeclared(stored: StoredSaga) -> TransactionSummary:
-    """Return the summary of a saga whose version this replica does not declare, and therefore cannot run."""
+    """Return the summary of a saga whose steps this replica does not declare, and therefore cannot run."""
     instance, records = stored.instance, stored.records
+    state = fold(record.entry for record in records)
     return TransactionSummary(
         transaction_id=instance.saga_id,
         kind=instance.saga,
         status=cast(TransactionStatus, stored.status),
-        phase="unknown-version",
-        waits_for=f"a replica that declares version {instance.version} of {instance.saga}",
+        phase=str(state.phase) if state.outcome else "unknown-version",
+        reason=state.outcome or "",
+        waits_for=_describe_undeclared_wait(stored),
         started_at=instance.started_at,
         since=last_progress_at(records) if records else instance.started_at,
         version=instance.version,
+        failure=_describe_failure(state),
     )
+
+
+def _describe_undeclared_wait(stored: StoredSaga) -> str:
+    instance = stored.instance
+    wait = f"a replica that declares version {instance.version} of {instance.saga} with its original steps"
+    return "" if stored.status == ENDED else wait
 
 
 def describe_state(state: SagaState) -> str:
@@ -191,16 +200,19 @@ def _describe_action(action: ExecutorInstruction) -> str:
 def build_timeline(
     service: str,
     own: Timeline | None,
-    sagas: Sequence[SagaTarget],
+    sagas: Sequence[tuple[StoredSaga, SagaPlan | None]],
     trails: Mapping[str, AuditTrail | DockyardError],
     now: datetime,
 ) -> Timeline:
-    """Merge a service's own timeline, the logs of the transaction's sagas (oldest first) and the audit trails."""
+    """Merge a service's own timeline, the logs of the transaction's sagas (oldest first) and the audit trails.
+
+    A saga has no plan if this replica does not declare its steps.
+    """
     base = _timeline_of_sagas(sagas, own) if sagas else own
     assert base is not None, "a timeline needs a saga or the service's own part"
     entries = [
         *(own.entries if own else ()),
-        *(entry for saga in sagas for entry in _log_entries(service, saga)),
+        *(entry for stored, plan in sagas for entry in _log_entries(service, stored, plan)),
         *(entry for name, trail in trails.items() for entry in _trail_entries(name, trail, now)),
     ]
     holds = [
@@ -216,15 +228,15 @@ def build_timeline(
     )
 
 
-def _timeline_of_sagas(sagas: Sequence[SagaTarget], own: Timeline | None) -> Timeline:
-    newest = sagas[-1]
-    instance, records = newest.stored.instance, newest.stored.records
-    waits_for = describe_wait(newest.saga.plan, records)
+def _timeline_of_sagas(sagas: Sequence[tuple[StoredSaga, SagaPlan | None]], own: Timeline | None) -> Timeline:
+    (oldest, _), (newest, plan) = sagas[0], sagas[-1]
+    instance, records = newest.instance, newest.records
+    waits_for = describe_wait(plan, records) if plan else _describe_undeclared_wait(newest)
     return Timeline(
         transaction_id=transaction_id_of(instance.saga_id),
-        trace_id=own.trace_id if own else parse_trace_id(sagas[0].stored.instance.traceparent),
+        trace_id=own.trace_id if own else parse_trace_id(oldest.instance.traceparent),
         kind=instance.saga,
-        state=describe_state(newest.state),
+        state=describe_state(fold(record.entry for record in records)),
         waits_for=waits_for,
         waits_since=(records[-1].at if records else instance.started_at) if waits_for else None,
         steps=own.steps if own else (),
@@ -242,9 +254,9 @@ def _trail_entries(service: str, trail: AuditTrail | DockyardError, now: datetim
         yield TimelineEntry(now, service, "records purged", kind=TimelineEntryKind.PURGED)
 
 
-def _log_entries(coordinator: str, target: SagaTarget) -> list[TimelineEntry]:
-    services = {step.name: _service_of(step, coordinator) for step in target.saga.plan.steps}
-    return [replace(event, service=services.get(event.step, coordinator)) for event in saga_events(target.stored)]
+def _log_entries(coordinator: str, stored: StoredSaga, plan: SagaPlan | None) -> list[TimelineEntry]:
+    services = {step.name: _service_of(step, coordinator) for step in plan.steps} if plan else {}
+    return [replace(event, service=services.get(event.step, coordinator)) for event in saga_events(stored)]
 
 
 def _service_of(step: Step, coordinator: str) -> str:

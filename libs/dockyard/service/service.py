@@ -68,7 +68,7 @@ from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga.admin.http_api import transaction_router
 from dockyard.saga.admin.types import TransactionSource
 from dockyard.saga.builder import Saga
-from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas
+from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
 from dockyard.service.grpc_apis import DeclaredServicer, GrpcApis
@@ -352,7 +352,8 @@ class Service(Generic[S]):
         after all steps are declared.
 
         Args:
-            *sagas: Every saga and variant, including older versions that may still have unfinished instances.
+            *sagas: Every saga and variant, including older versions that may still have unfinished instances. The
+                service refuses to start if such a version is missing, or has other steps than its instances.
             transactions: Adds transactions that have no saga to the admin API.
 
         Raises:
@@ -361,7 +362,7 @@ class Service(Generic[S]):
         if any(servicer.name == COORDINATOR_SERVICE for servicer in self._servicers):
             raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas in one call")
         compiled = compile_sagas(sagas)
-        running = self.resource(lambda context: RunningCoordinator(context, compiled, transactions))
+        running = self.resource(lambda context: open_coordinator(context, compiled, transactions))
         self._readiness_checks.append(lambda: running().runtime.isolation.check())  # noqa: PLW0108  (late binding)
         self.admin_app.include_router(transaction_router(lambda: running().admin))
         self.add_servicer(

@@ -38,6 +38,9 @@ BATCH_DURATION_SECONDS = Histogram(
 GROUPS_FAILED = Counter(names.METRIC_GROUPS_FAILED, "Groups of calls that were rolled back and run alone", ("handler",))
 SAGAS_FINISHED = Counter(names.METRIC_SAGAS_FINISHED, "Sagas that finished or were parked", ("saga", "outcome"))
 SAGAS_RUNNING = Gauge(names.METRIC_SAGAS_RUNNING, "Sagas running on this replica")
+SAGAS_STRANDED = Gauge(
+    names.METRIC_SAGAS_STRANDED, "Sagas that no replica is running, and whose steps this replica does not declare"
+)
 SAGA_WRITES_FENCED = Counter(
     names.METRIC_SAGA_WRITES_FENCED,
     "Saga log writes that were fenced off because another replica may own the saga",

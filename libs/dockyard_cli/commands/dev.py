@@ -51,6 +51,14 @@ def dev(
             "May be repeated. See `dockyard env`.",
         ),
     ] = None,
+    abandon_sagas: Annotated[
+        bool,
+        typer.Option(
+            "--abandon-sagas",
+            help="If a service cannot start because you changed the steps of unfinished sagas, close those sagas "
+            "without compensation.",
+        ),
+    ] = False,
     port_offset: PortOffsetOption = None,
     settings: SettingsOption = None,
     seed: SeedOption = True,
@@ -70,13 +78,16 @@ def dev(
     system: System | None = System.find()
     with suppress(KeyboardInterrupt):
         while system is not None:
-            options = replace(_build_options(system, excepted or [], settings or []), port_offset=port_offset)
+            options = _build_options(system, excepted or [], settings or [], abandon_sagas=abandon_sagas)
+            options = replace(options, port_offset=port_offset)
             plugin = system.load_plugin() if seed else Plugin()
             load = partial(load_sample_data, platform, options, plugin, output.report)
             system = DevelopmentSession(platform, options, output, load).run()
 
 
-def _build_options(system: System, excepted: Sequence[str], settings: list[str]) -> PlatformOptions:
+def _build_options(
+    system: System, excepted: Sequence[str], settings: list[str], *, abandon_sagas: bool
+) -> PlatformOptions:
     _check_services(excepted, system)
     options = replace(
         PlatformOptions.from_environ(system=system),
@@ -86,11 +97,14 @@ def _build_options(system: System, excepted: Sequence[str], settings: list[str])
     )
     overrides = parse_settings(settings, system)
     defaults = {"breakpoint_seconds": str(BREAKPOINT_SECONDS)} if excepted else {}
+    if abandon_sagas:
+        defaults["abandon_changed_sagas"] = "true"
     for name in system.services:
         options = options.with_settings(name, **defaults | overrides.get(name, {}))
-    if excepted and (with_issuer := services_with_issuer(options)):
+    if defaults and (with_issuer := services_with_issuer(options)):
+        option = "--except" if excepted else "--abandon-sagas"
         raise InvalidRequestError(
-            f"--except works only with development tokens: remove the setting auth_issuer of {', '.join(with_issuer)}"
+            f"{option} works only with development tokens: remove the setting auth_issuer of {', '.join(with_issuer)}"
         )
     return options
 

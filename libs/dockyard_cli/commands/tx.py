@@ -21,6 +21,7 @@ from dockyard_cli.api_client import (
 from dockyard_cli.bulk_admin_actions import WHERE_HELP, run_bulk_action
 from dockyard_cli.coordinators import (
     TRANSACTIONS_PATH,
+    VERSIONS_PATH,
     aggregate_path,
     fetch_page,
     find_coordinators,
@@ -47,7 +48,7 @@ DEFAULT_BULK_LIMIT = 1000
 def register(app: typer.Typer) -> None:
     transactions = typer.Typer(help="Inspect unfinished transactions and resolve parked ones.", no_args_is_help=True)
     transactions.command(name="list")(list_transactions)
-    for command in (show, events, retry, skip, compensate, close, actions):
+    for command in (versions, show, events, retry, skip, compensate, close, actions):
         transactions.command()(command)
     app.add_typer(transactions, name="tx")
 
@@ -73,6 +74,24 @@ def list_transactions(  # (one parameter per CLI option)
         "no transactions" if state == "all" else f"no {state or 'unfinished'} transactions",
     )
     print_result(page, as_json, lambda: render_page(_transactions_table(rows), page) if rows else nothing)
+
+
+def versions(home: HomeOption, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
+    """Count the unfinished sagas by version, including parked ones.
+
+    A version that is not listed can be removed from the code, once no replica starts it. The last column says why the
+    replica that responded cannot run a version's sagas.
+    """
+    rows = [row for api in find_coordinators(home, url) for row in api.get(VERSIONS_PATH)["versions"]]
+    print_result({"versions": rows}, as_json, lambda: _versions_table(rows) if rows else "no unfinished sagas")
+
+
+def _versions_table(rows: list[dict[str, Any]]) -> ResponsiveTable:
+    table = ResponsiveTable("kind", "version", "unfinished", "parked", "oldest started", "cannot run because")
+    for row in rows:
+        numbers = (str(row[name]) for name in ("version", "unfinished", "parked"))
+        table.add_row(row["kind"], *numbers, format_timestamp(row["oldest_started_at"]), "; ".join(row["differences"]))
+    return table
 
 
 def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:

@@ -10,7 +10,7 @@ from dockyard.auth.identity import OPERATOR_EVENTS
 from dockyard_cli.api_client import ApiResponseError
 from dockyard_cli.console.admin_client import Responses, status_of
 from dockyard_cli.console.context import ConsoleRequest, SignedInRequest
-from dockyard_cli.coordinators import TRANSACTIONS_PATH, aggregate_path, list_changes
+from dockyard_cli.coordinators import TRANSACTIONS_PATH, VERSIONS_PATH, aggregate_path, list_changes
 from dockyard_cli.local import logfiles
 from dockyard_cli.local.logfiles import format_log_line
 from dockyard_cli.local.platform import LocalPlatform
@@ -40,12 +40,16 @@ async def list_transactions(
     query["page_size"] = PAGE_SIZE
     if service:
         found = Responses({service: await page.admin.get(service, TRANSACTIONS_PATH, **query, page_token=after)})
+        versions = Responses()
     else:
-        found = await page.admin.get_all(TRANSACTIONS_PATH, **query)
+        found, versions = await asyncio.gather(
+            page.admin.get_all(TRANSACTIONS_PATH, **query), page.admin.get_all(VERSIONS_PATH)
+        )
     return page.render(
         "transactions.html",
         transactions=sorted(found.items("transactions"), key=lambda item: item["started_at"], reverse=True),
         next_pages={name: body["next_page_token"] for name, body in found.bodies.items() if body["next_page_token"]},
+        versions=versions.items("versions"),
         errors=found.errors,
         states=STATES,
         filters={"state": state, "kind": kind, "service": service},

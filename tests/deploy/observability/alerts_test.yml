@@ -87,6 +87,19 @@ tests:
       - {alertname: BackgroundTaskFailing, eval_time: 5m, exp_alerts: []}
       - {alertname: ParkedItemsPresent, eval_time: 5m, exp_alerts: []}
 
+  - name: sagas are stranded for longer than a takeover takes
+    interval: 1m
+    input_series:
+      - {series: 'dockyard_sagas_stranded{service="order", instance="a"}', values: "0 3 0 2 2 2 0"}
+    alert_rule_test:
+      - {alertname: SagasStranded, eval_time: 1m, exp_alerts: []}
+      - alertname: SagasStranded
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: page, service: order}
+            exp_annotations: {summary: "order: 2 sagas wait for a release that declares their steps"}
+      - {alertname: SagasStranded, eval_time: 6m, exp_alerts: []}
+
   - name: a stuck worker
     interval: 1m
     input_series:

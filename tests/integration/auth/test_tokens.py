@@ -99,6 +99,7 @@ async def test_claims_and_type_are_settings(issuer: Issuer, database_url: str, c
         ({"auth_issuer": "https://id.example", "auth_development_key": ISSUER.public_key}, "not allowed together"),
         ({"auth_issuer": "https://id.example", "breakpoint_seconds": 1}, "allowed only with"),
         ({"auth_development_key": ISSUER.public_key, "host": "::", "breakpoint_seconds": 1}, "allowed only with"),
+        ({"auth_issuer": "https://id.example", "abandon_changed_sagas": True}, "allowed only with"),
         ({"auth_issuer": "http://id.example"}, "must be the https URL"),
         ({"auth_jwks_url": "http://id.example/keys"}, "must be the https URL"),
         ({"auth_algorithms": "RS256,HS256"}, "auth_algorithms"),

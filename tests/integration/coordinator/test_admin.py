@@ -95,7 +95,7 @@ async def test_saga_of_an_undeclared_version_is_listed_but_unavailable(trips: Tr
 
     (listed,) = (await trips.get())["transactions"]
     assert (listed["transaction_id"], listed["status"], listed["version"]) == (trip_id, "parked", 2)
-    assert listed["waits_for"] == "a replica that declares version 2 of book-trip"
+    assert listed["waits_for"] == "a replica that declares version 2 of book-trip with its original steps"
     assert await trips.act("retry", trip_id) == "history-unreadable"
 
 

@@ -65,6 +65,7 @@ async def test_operator_lists_and_resolves_parked_transactions(
     cli: TransactionCliRunner, trips: Trips, hotels: FakeParticipant
 ) -> None:
     t1, t2, t3 = [await trips.park_compensating(hotels) for _ in range(3)]
+    assert (await cli.run("versions")).stdout.splitlines()[-1].split()[:4] == ["book-trip", "1", "3", "3"]
     first = await cli.run_json("list", "--state", "parked", "--limit", "2")
     assert [item["transaction_id"] for item in first["transactions"]] == [t1, t2]
     last = await cli.run_json("list", "--state", "parked", "--after", first["next_page_token"])

@@ -135,6 +135,7 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "order cancel {order} --idempotency-key again --wait 0": ("{order}",),
     "order place lamp=1 --wait 0 --customer grace-hopper-of-the-navy": ("grace-hopper-of-the-navy", "pending"),
     "tx list": ("{tx}", "cancellation"),
+    "tx versions": ("cancellation",),
     "tx show {tx}": ("{tx}", "compensate"),
     "tx actions": ("{tx}", "olga"),
     "dead-letters actions order": (),

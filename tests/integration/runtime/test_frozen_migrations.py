@@ -26,6 +26,7 @@ CHECKSUMS = {
     "libs/dockyard/migrations/versions/v1_initial.py": "af8cbd9bdedb72d2",
     "libs/dockyard/migrations/versions/v2_coordinator_heartbeat.py": "6705a471df4fe192",
     "libs/dockyard/migrations/versions/v3_check_early_databases.py": "4389d63bda114751",
+    "libs/dockyard/migrations/versions/v4_saga_versions.py": "6a4c1d5df0b4e1ae",
     "services/cart/migrations/versions/v1_create_tables.py": "2a2746da46fd8afd",
     "services/inventory/migrations/versions/v1_initial.py": "ff73b6492656f605",
     "services/order/migrations/versions/v1_initial.py": "5fd382ce4ad945d9",

@@ -5,6 +5,7 @@ from tests.mutants.mutant import Mutant
 STATE_MACHINE = "tests/unit/saga/test_state_machine.py"
 UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py"
 CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
+VERSIONS = "tests/integration/coordinator/test_versions.py"
 COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
 
 MUTANTS = (
@@ -184,6 +185,20 @@ MUTANTS = (
         "LOCAL_STEP_PREFIX + self.run.saga_id,",
         "LOCAL_STEP_PREFIX + str(id(self)),",
         ("tests/integration/coordinator/test_sagas.py::test_recovery_repeats_no_local_effect_and_restores_its_result",),
+    ),
+    Mutant(
+        "a replica runs a saga that started with other steps",
+        "libs/dockyard/saga/runtime.py",
+        "self.declared.find(instance.saga, instance.version, instance.steps_hash)",
+        "self.declared.sagas.get((instance.saga, instance.version))",
+        (f"{VERSIONS}::test_replica_leaves_alone_a_saga_that_started_with_other_steps",),
+    ),
+    Mutant(
+        "an unknown newer saga version prevents a rollback",
+        "libs/dockyard/saga/versions.py",
+        "version < max(declared_versions)",
+        "version != max(declared_versions)",
+        (f"{VERSIONS}::test_dropping_an_older_version_is_refused_but_a_rollback_starts",),
     ),
     Mutant(
         "sensitive fields outlive the saga",

@@ -21,6 +21,7 @@ from dockyard.saga.admin.types import (
     Timeline,
     TransactionDetail,
     TransactionPage,
+    VersionList,
 )
 from dockyard.validation import JUSTIFICATION, KEYWORD, TRANSACTION_ID
 
@@ -119,7 +120,12 @@ def _add_query_routes(routes: APIRouter, admin: Callable[[], TransactionAdmin]) 
         """List transactions in the order of their ids, by default only the unfinished ones."""
         return await admin().list_transactions(state, page_size, page_token, kind=kind, newest_first=newest_first)
 
-    # Must be registered before the next routes, which would match "actions" as a transaction id.
+    # These two must be registered before the next routes, which would match their paths as a transaction id.
+    @routes.get("/versions", dependencies=READING_OPERATORS)
+    async def list_versions() -> VersionList:
+        """Count the unfinished sagas by version, and say why this replica cannot run some of them."""
+        return await admin().list_versions()
+
     @routes.get("/actions", dependencies=READING_OPERATORS)
     async def list_actions(
         transaction: TransactionFilter = "", page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""

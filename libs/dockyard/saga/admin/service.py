@@ -39,15 +39,19 @@ from dockyard.saga.admin.types import (
     TransactionQuery,
     TransactionSource,
     TransactionSummary,
+    VersionList,
+    VersionSummary,
 )
+from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import Decision
 from dockyard.saga.local_steps import run_in_unit
 from dockyard.saga.log import ENDED, LogAppendRequest, LogConflictError, LogRecord, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, Skipped
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import transaction_id_of
-from dockyard.saga.runtime import CoordinatorRuntime, participants_of
+from dockyard.saga.runtime import CoordinatorRuntime, other_steps_error, participants_of
 from dockyard.saga.timeline import SagaTarget, build_timeline, describe_steps, summarise, summarise_undeclared
+from dockyard.saga.versions import list_unfinished
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
@@ -164,6 +168,23 @@ class TransactionAdmin:
         next_token = encode_page_token(page[-1] if len(ids) > page_size else "", *scope)
         return TransactionPage([by_id[key] for key in page if key in by_id], next_token)
 
+    async def list_versions(self) -> VersionList:
+        """Return the number of unfinished sagas of each version that has some."""
+        async with self._context.database.read() as connection:
+            all_unfinished = await list_unfinished(connection)
+        versions = [
+            VersionSummary(
+                kind=unfinished.saga,
+                version=unfinished.version,
+                unfinished=unfinished.total,
+                parked=unfinished.parked,
+                oldest_started_at=unfinished.oldest_started_at,
+                differences=self._runtime.declared.find_differences(unfinished),
+            )
+            for unfinished in all_unfinished
+        ]
+        return VersionList(versions)
+
     async def get_transaction(self, transaction_id: str) -> TransactionDetail:
         """Return a transaction, finished or not, with the latest actions on it. Raises `NotFoundError`."""
         summary = await self._get_summary(transaction_id)
@@ -192,13 +213,16 @@ class TransactionAdmin:
         own = await self._source.get_timeline(transaction_id, has_saga=has_saga) if self._source else None
         if own is None and not sagas:
             raise NotFoundError(f"transaction {transaction_id} not found")
-        participants = (
-            participants_of(*(target.saga for target in sagas)) if has_saga else [*self._runtime.participants]
-        )
+        definitions = [saga for _, saga in sagas if saga]
+        knows_all_steps = has_saga and len(definitions) == len(sagas)
+        participants = participants_of(*definitions) if knows_all_steps else [*self._runtime.participants]
         trails = await self._fetch_trails(participants, transaction_id, context.settings.audit_trail_timeout_seconds)
-        timeline = build_timeline(context.name, own, sagas, trails, context.clock.now())
-        requested = next((target for target in sagas if target.stored.instance.saga_id == saga_id), None)
-        return replace(timeline, steps=describe_steps(context.name, requested)) if requested else timeline
+        plans = [(stored, saga.plan if saga else None) for stored, saga in sagas]
+        timeline = build_timeline(context.name, own, plans, trails, context.clock.now())
+        for stored, saga in sagas:
+            if saga and stored.instance.saga_id == saga_id:
+                return replace(timeline, steps=describe_steps(context.name, SagaTarget.of(saga, stored)))
+        return timeline
 
     async def act(self, request: OperatorRequest) -> OperatorActionResult:
         """Execute an operator's action once per idempotency key, and audit it even if it is rejected.
@@ -313,29 +337,37 @@ class TransactionAdmin:
         return {participant: task.result() for participant, task in tasks.items()}
 
     async def _load_target(self, transaction_id: str) -> SagaTarget | TransactionSummary:
+        """Load a transaction to act on. Raises `UnavailableError` for a saga whose steps this replica lacks."""
+        found = await self._load(transaction_id)
+        if not isinstance(found, StoredSaga):
+            return found
+        if (saga := self._runtime.find_definition(found.instance)) is None:
+            raise other_steps_error(found.instance.saga, found.instance.version)
+        return SagaTarget.of(saga, found)
+
+    async def _load(self, transaction_id: str) -> StoredSaga | TransactionSummary:
         if (stored := await self._runtime.load(transaction_id)) is not None:
-            return SagaTarget.of(self._runtime.get_definition(stored.instance.saga, stored.instance.version), stored)
+            return stored
         if self._source is not None and (summary := await self._source.get(transaction_id)) is not None:
             return summary
         raise NotFoundError(f"transaction {transaction_id} not found")
 
-    async def _load_readable(self, saga_ids: Sequence[str]) -> list[SagaTarget]:
-        """Load, in the given order, those sagas whose log and definition this replica knows."""
+    async def _load_readable(self, saga_ids: Sequence[str]) -> list[tuple[StoredSaga, CompiledSaga | None]]:
+        """Load, in the given order, the sagas whose log this replica can read, with their definitions if it has any."""
         by_id = await self._runtime.log.load(saga_ids)
         return [
-            SagaTarget.of(saga, stored)
+            (stored, self._runtime.find_definition(stored.instance))
             for saga_id in saga_ids
             if (stored := by_id.get(saga_id))
-            and (saga := self._runtime.sagas.get((stored.instance.saga, stored.instance.version)))
         ]
 
     def _summarise(self, stored: StoredSaga) -> TransactionSummary:
-        saga = self._runtime.sagas.get((stored.instance.saga, stored.instance.version))
+        saga = self._runtime.find_definition(stored.instance)
         return summarise(SagaTarget.of(saga, stored)) if saga else summarise_undeclared(stored)
 
     async def _get_summary(self, transaction_id: str) -> TransactionSummary:
-        target = await self._load_target(transaction_id)
-        return self._with_age(summarise(target) if isinstance(target, SagaTarget) else target)
+        found = await self._load(transaction_id)
+        return self._with_age(self._summarise(found) if isinstance(found, StoredSaga) else found)
 
     def _with_age(self, summary: TransactionSummary) -> TransactionSummary:
         return replace(summary, age_seconds=max((self._context.clock.now() - summary.since).total_seconds(), 0.0))

@@ -161,6 +161,34 @@ class OperatorActionPage:
     next_page_token: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VersionSummary:
+    """The unfinished sagas of one version. A version appears twice if its sagas started with different steps.
+
+    Attributes:
+        kind: The saga's name.
+        version: The version on which these sagas run.
+        unfinished: The number of sagas that have not ended.
+        parked: How many of those wait for an operator.
+        oldest_started_at: When the oldest one started.
+        differences: The reasons why the responding replica cannot run these sagas. Empty if it can.
+    """
+
+    kind: str
+    version: int
+    unfinished: int
+    parked: int
+    oldest_started_at: datetime
+    differences: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class VersionList:
+    """The saga versions that have unfinished sagas, sorted by name and version."""
+
+    versions: list[VersionSummary]
+
+
 class TimelineEntryKind(StrEnum):
     """The source of a timeline entry.
 

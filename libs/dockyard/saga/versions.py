@@ -1,0 +1,242 @@
+"""The stored steps of each saga version, which decide whether a replica may start and which sagas it may run.
+
+Each saga's row has the hash of the steps that it started with, and the table `saga_versions` has the steps for each
+hash. A saga from before these were stored has the empty hash, which stands for the first declaration of its version.
+The rows of `saga_versions` never change, so a replica reads them only at startup. See ADR 62.
+"""
+
+import hashlib
+import json
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from sqlalchemy import text
+
+from dockyard.core.context import ServiceContext
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.connection import Connection
+from dockyard.errors import StartupError
+from dockyard.saga import decisions
+from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.definition import Decision
+from dockyard.saga.description import StepDescription, describe_steps, find_differences
+from dockyard.saga.log import PARKED, LogAppendRequest, LogRecord
+from dockyard.saga.log_entries import AnyLogEntry, ForceClosed, Parked
+from dockyard.saga.postgres_log import append_records
+from dockyard.telemetry.logs import get_logger
+
+FIRST_DECLARATION = ""
+ABANDONED = "its steps are no longer declared"
+
+INSERT_VERSION = text(
+    """
+    INSERT INTO saga_versions (saga, version, steps_hash, steps)
+    VALUES (:saga, :version, :steps_hash, CAST(:steps AS text)::jsonb) ON CONFLICT DO NOTHING
+    """
+)
+SELECT_FIRST_DECLARATIONS = text("SELECT saga, version, steps::text FROM saga_versions WHERE steps_hash = ''")
+INSERT_RELEASE = text("INSERT INTO saga_releases (versions_hash) VALUES (:versions_hash) ON CONFLICT DO NOTHING")
+# The conditions on `status` in these queries are those of the two partial indexes.
+SELECT_UNFINISHED = text(
+    """
+    SELECT saga, version, steps_hash, steps::text, total, parked, oldest_started_at
+      FROM (SELECT saga, version, steps_hash, count(*) AS total, count(*) FILTER (WHERE status = 'parked') AS parked,
+                   min(started_at) AS oldest_started_at
+              FROM sagas WHERE status IN ('running', 'compensating') OR status = 'parked'
+             GROUP BY saga, version, steps_hash) AS unfinished
+      LEFT JOIN saga_versions USING (saga, version, steps_hash)
+     ORDER BY saga, version, oldest_started_at
+    """
+)
+SELECT_OTHER_LOGGED_STEPS = text(
+    """
+    SELECT DISTINCT entry->>'step' FROM sagas JOIN saga_log USING (saga_id)
+     WHERE (status IN ('running', 'compensating') OR status = 'parked')
+       AND saga = :saga AND version = :version AND steps_hash = '' AND entry->>'step' <> ALL(:names)
+     ORDER BY 1
+    """
+).bindparams(*text_arrays("names"))
+SELECT_LOG_ENDS = text(
+    """
+    SELECT saga_id, status, (SELECT coalesce(max(seq), 0) FROM saga_log WHERE saga_id = sagas.saga_id) FROM sagas
+     WHERE (status IN ('running', 'compensating') OR status = 'parked')
+       AND saga = :saga AND version = :version AND steps_hash = :steps_hash
+    """
+)
+
+SagaVersion = tuple[str, int]
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class UnfinishedSagas:
+    """The unfinished sagas that started with the same steps. `steps` is None if no replica has stored them."""
+
+    saga: str
+    version: int
+    steps_hash: str
+    steps: Sequence[StepDescription] | None
+    total: int
+    parked: int
+    oldest_started_at: datetime
+
+
+class DeclaredSagas:
+    """A replica's saga definitions, by the steps that they can run.
+
+    Args:
+        sagas: The definitions by name and version.
+        first_declarations: The steps that were stored first for each of those versions.
+
+    Attributes:
+        sagas: The definitions by name and version. For a stored saga, use `find`.
+        steps: The steps of each definition.
+        hashes: The hash of those steps, which a new saga is stored with.
+    """
+
+    def __init__(
+        self,
+        sagas: Mapping[SagaVersion, CompiledSaga],
+        first_declarations: Mapping[SagaVersion, Sequence[StepDescription]],
+    ) -> None:
+        self.sagas = sagas
+        self.steps = {key: describe_steps(saga.plan) for key, saga in sagas.items()}
+        self.hashes = {key: _hash(steps) for key, steps in self.steps.items()}
+        self._runnable = {(*key, steps_hash): sagas[key] for key, steps_hash in self.hashes.items()}
+        for key, steps in self.steps.items():
+            if first_declarations[key] == steps:
+                self._runnable[*key, FIRST_DECLARATION] = sagas[key]
+
+    def find(self, saga: str, version: int, steps_hash: str) -> CompiledSaga | None:
+        """Return the definition with which a stored saga started, or None if this replica lacks it."""
+        return self._runnable.get((saga, version, steps_hash))
+
+    @property
+    def runnable_keys(self) -> list[str]:
+        """The values of `concat_ws(' ', saga, version, steps_hash)` for the sagas that this replica can run."""
+        return [f"{saga} {version} {steps_hash}" for saga, version, steps_hash in self._runnable]
+
+    def find_differences(self, unfinished: UnfinishedSagas) -> list[str]:
+        """Return the reasons why this replica cannot run these sagas. There are none if it can."""
+        key = unfinished.saga, unfinished.version
+        if self.find(*key, unfinished.steps_hash):
+            return []
+        if key not in self.sagas:
+            return ["the version is not declared"]
+        differences = find_differences(unfinished.steps, self.steps[key]) if unfinished.steps else []
+        return differences or ["the steps have changed"]
+
+
+async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, CompiledSaga]) -> DeclaredSagas:
+    """Store the steps of a replica's sagas at startup, and check them against the unfinished sagas.
+
+    Raises:
+        StartupError: If the replica redefines or drops a version that has unfinished sagas. Nothing is stored then.
+    """
+    async with context.database.transaction() as connection:
+        new_versions = await _insert_versions(connection, sagas)
+        rows = await connection.execute(SELECT_FIRST_DECLARATIONS)
+        declared = DeclaredSagas(sagas, {(saga, version): json.loads(steps) for saga, version, steps in rows})
+        versions_hash = _hash(sorted(declared.hashes.items()))
+        is_new_release = await connection.count(INSERT_RELEASE, {"versions_hash": versions_hash}) == 1
+        all_unfinished = await list_unfinished(connection)
+        problems = []
+        for unfinished in all_unfinished:
+            if (unfinished.saga, unfinished.version) in new_versions and unfinished.steps_hash == FIRST_DECLARATION:
+                problem = await _find_adoption_problem(connection, declared, unfinished)
+            else:
+                problem = _find_problem(declared, unfinished, all_unfinished, is_new_release=is_new_release)
+            if problem and context.settings.abandon_changed_sagas:
+                await _abandon(connection, unfinished, context.clock.now())
+            elif problem:
+                problems.append(problem)
+        if problems:
+            raise StartupError(
+                f"{' '.join(problems)} Parked sagas count as unfinished: see `dockyard tx versions`."
+                " To give up the sagas in local data instead, run `dockyard dev --abandon-sagas`"
+            )
+    return declared
+
+
+async def list_unfinished(connection: Connection) -> list[UnfinishedSagas]:
+    """Count the sagas that have not ended, by name, version and steps."""
+    return [
+        UnfinishedSagas(saga, version, steps_hash, json.loads(steps) if steps else None, total, parked, oldest)
+        for saga, version, steps_hash, steps, total, parked, oldest in await connection.execute(SELECT_UNFINISHED)
+    ]
+
+
+def _hash(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
+
+
+async def _insert_versions(connection: Connection, sagas: Mapping[SagaVersion, CompiledSaga]) -> set[SagaVersion]:
+    """Store the steps that are not stored yet, and return the versions that had no declaration before."""
+    new_versions = set()
+    for name, version in sorted(sagas):  # So that replicas that start together lock the rows in the same order.
+        steps = describe_steps(sagas[name, version].plan)
+        row = {"saga": name, "version": version, "steps": json.dumps(steps)}
+        if await connection.count(INSERT_VERSION, {**row, "steps_hash": FIRST_DECLARATION}):
+            new_versions.add((name, version))
+        await connection.execute(INSERT_VERSION, {**row, "steps_hash": _hash(steps)})
+    return new_versions
+
+
+def _find_problem(
+    declared: DeclaredSagas,
+    unfinished: UnfinishedSagas,
+    all_unfinished: Collection[UnfinishedSagas],
+    *,
+    is_new_release: bool,
+) -> str:
+    """Return the reason why these sagas prevent the replica's start, with the remedy, or an empty string."""
+    name, version = key = unfinished.saga, unfinished.version
+    declared_versions = [number for saga, number in declared.sagas if saga == name]
+    if key not in declared.sagas:
+        # A missing name has no version to compare with. If this release has run before, a later one added the name.
+        is_older = version < max(declared_versions) if declared_versions else is_new_release
+        remedy = "Pass it to `service.coordinator` with unchanged steps until they have ended."
+        return f"{_describe(unfinished)}, but is no longer declared. {remedy}" if is_older else ""
+    same_name = [other for other in all_unfinished if other.saga == name]
+    # If sagas of two declarations of one version are unfinished, both must be able to start, or neither could.
+    if any(other.version == version and declared.find(name, version, other.steps_hash) for other in same_name):
+        return ""
+    next_version = max(*declared_versions, *(other.version for other in same_name)) + 1
+    return _describe_redefinition(unfinished, declared.find_differences(unfinished), next_version)
+
+
+async def _find_adoption_problem(connection: Connection, declared: DeclaredSagas, unfinished: UnfinishedSagas) -> str:
+    """Return a problem if the logs of sagas without stored steps name a step that the first declaration lacks."""
+    names = [step["name"] for step in declared.steps[unfinished.saga, unfinished.version]]
+    params = {"saga": unfinished.saga, "version": unfinished.version, "names": names}
+    removed = (await connection.execute(SELECT_OTHER_LOGGED_STEPS, params)).column()
+    differences = [f"step {name} was removed" for name in removed]
+    next_version = max(number for saga, number in declared.sagas if saga == unfinished.saga) + 1
+    return _describe_redefinition(unfinished, differences, next_version) if differences else ""
+
+
+def _describe(unfinished: UnfinishedSagas) -> str:
+    count = "1 unfinished saga" if unfinished.total == 1 else f"{unfinished.total} unfinished sagas"
+    return f"Version {unfinished.version} of saga {unfinished.saga} has {count}"
+
+
+def _describe_redefinition(unfinished: UnfinishedSagas, differences: Sequence[str], next_version: int) -> str:
+    return (
+        f"{_describe(unfinished)}, but is declared with other steps: {'; '.join(differences)}."
+        f" Restore its steps, declare the changed saga with `version={next_version}`,"
+        " and pass both to `service.coordinator`."
+    )
+
+
+async def _abandon(connection: Connection, unfinished: UnfinishedSagas, now: datetime) -> None:
+    """Close sagas without running or compensating a step. An undecided saga is aborted, which releases its holds."""
+    params = {"saga": unfinished.saga, "version": unfinished.version, "steps_hash": unfinished.steps_hash}
+    for saga_id, status, last_seq in await connection.execute(SELECT_LOG_ENDS, params):
+        entries: list[AnyLogEntry] = [] if status == PARKED else [Parked(ABANDONED)]
+        entries.append(ForceClosed("dockyard dev", ABANDONED))
+        records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, last_seq + 1)]
+        await decisions.record(connection, {saga_id: Decision.ABORT})
+        await append_records(connection, [LogAppendRequest(saga_id, records)])
+        log.warning("saga abandoned without compensation", extra={"saga_id": saga_id, "saga": unfinished.saga})
