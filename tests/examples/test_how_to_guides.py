@@ -1,5 +1,6 @@
 """Tests of the code that the how-to guides include, and of the commands that they name."""
 
+import json
 import os
 import re
 import runpy
@@ -16,7 +17,7 @@ from fastapi import FastAPI, Header, Response
 from dockyard import RejectedError, Service
 from dockyard.db import migrate
 from dockyard.execution.barrier import Operation
-from dockyard.testing.running_system import RunningSystem, run_system
+from dockyard.testing.running_system import run_system
 from dockyard_cli.cli import load_all_commands
 from dockyard_cli.system import System
 from examples.how_to import outside_api, published_events, stored_events

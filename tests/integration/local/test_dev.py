@@ -33,7 +33,7 @@ TIMEOUT_SECONDS = 300
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs/how-to/develop-and-debug.md").read_text()
 COMMANDS = re.findall(r"```sh\n(.*)\n```", PAGE)
-DEV, MIGRATE_NEW, DEV_EXCEPT, START_UNDER_PDB, WRITE_DOTENV = COMMANDS
+DEV, MIGRATE_NEW, DEV_ABANDON, DEV_EXCEPT, START_UNDER_PDB, WRITE_DOTENV = COMMANDS
 (LAUNCH_CONFIGURATION,) = json.loads(PAGE.partition("```json")[2].partition("```")[0])["configurations"]
 QUERY_ROUTE = """
 from sqlalchemy import text
@@ -207,6 +207,22 @@ async def seconds_until_expiry(url: str, table: str) -> float:
         return float(await connection.fetchval(query) or 0)
     finally:
         await connection.close()
+
+
+def test_saga_in_flight_is_abandoned_when_its_steps_change(project: Project) -> None:
+    project.edit("trips/saga.py", "input=TripRequest", "input=TripRequest, outage_wait_seconds=600")
+    project.start(f"exec {DEV_ABANDON} --port-offset {private_port_offset()}", "dev")
+    project.expect("all services are serving")
+    project.platform.stop("hotels")
+    project.platform.stop("flights")
+    trip = {"hotel_id": "ritz", "flight_id": "LH400", "people": 2, "budget": 1000}
+    trip_id = project.request("trips", "POST", "/trips", json=trip, headers={"Idempotency-Key": "trip-1"})["id"]
+
+    project.edit("trips/saga.py", "input=TripRequest", 'input=TripRequest, first_step="begin"')
+
+    project.expect("trips is serving", 2)
+    project.expect(f"saga abandoned without compensation.*{trip_id}")
+    assert run_json("tx", "versions", **project.variables) == {"versions": []}
 
 
 def test_saga_waits_for_a_service_at_a_breakpoint(project: Project) -> None:
