@@ -14,6 +14,7 @@ import pytest_asyncio
 from fastapi import Form, HTTPException
 from pydantic import ValidationError
 
+from dockyard.auth.routes import READING_OPERATORS
 from dockyard.runtime import SystemClock
 from dockyard.saga.admin.types import VersionList, VersionSummary
 from dockyard_cli.console.app import create_app
@@ -65,7 +66,7 @@ async def visitor(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterat
         asyncio.TaskGroup() as group,
     ):
 
-        @running.service.admin_app.get("/v1/transactions/versions")
+        @running.service.admin_app.get("/v1/transactions/versions", dependencies=READING_OPERATORS)
         async def list_versions() -> VersionList:
             version = VersionSummary(
                 kind="checkout",
