@@ -210,7 +210,7 @@ async def test_saga_without_stored_steps_adopts_the_first_declaration(settings: 
 
     # The log contradicts this declaration, so it is not adopted.
     assert "step reserve was removed" in await refusal(settings, V1_RENAMED)
-    assert await asyncio.gather(refusal(settings, V1, V2), refusal(settings, V2, V1)) == ["", ""]
+    assert set(await asyncio.gather(refusal(settings, V1, V2), refusal(settings, V2, V1))) == {""}
 
     assert "step check was added" in await refusal(settings, ("trip", 1, ["check", *V1[2]]))
     async with Release(V1).running(settings) as release:
