@@ -220,7 +220,7 @@ class LockTimeoutError(UnavailableError):
         return self.details.get("row", "")
 
 
-# How long work that fails with `UnknownContractError` waits for another release before its failures count.
+# How long work that this release cannot decode or does not know waits for another release, before its failures count.
 ROLLOUT_WAIT_SECONDS = 600.0
 
 

@@ -98,7 +98,11 @@ UNSAFE_CHANGES = {
         "charge.*version",
     ),
     "removed step": ([Edit(SALES, STEP, "")], "sales", "debit.*version"),
-    "dropped version": ([Edit(SALES, "[declare(1)]", "[declare(2)]")], "sales", "version 1.*[Dd]eclar"),
+    "dropped version": (
+        [Edit(SALES, "[declare(1)]", "[declare(2)]")],
+        "sales",
+        "Version 1 .* no longer declared. Pass it to",
+    ),
     "lossy payload": (
         [
             Edit(CONTRACTS, "import BaseModel", "import Field, BaseModel"),

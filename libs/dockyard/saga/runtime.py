@@ -17,7 +17,7 @@ from dockyard.core.watcher import Watcher
 from dockyard.db.backlog_monitor import POLL_INTERVAL_SECONDS, BacklogMonitor
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.purge import PurgeTask
-from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
+from dockyard.errors import ROLLOUT_WAIT_SECONDS, InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
@@ -75,9 +75,6 @@ SELECT_CHANGES = text(
     """
 ).bindparams(*text_arrays("saga_ids"))
 SELECT_EXISTS = text("SELECT true FROM sagas WHERE saga_id = :saga_id")
-# How long after its last log entry a saga is left to other replicas if this one cannot decode its input or results, as
-# during a rolling deployment. Then it runs here, so that it compensates or is parked if no replica can decode it.
-UNDECODABLE_WAIT_SECONDS = 600.0
 
 log = get_logger(__name__)
 
@@ -222,7 +219,7 @@ class CoordinatorRuntime:
         if (saga := self.find_definition(instance)) is None:
             return False
         idle_time = self.context.clock.now() - (records[-1].at if records else instance.started_at)
-        if idle_time.total_seconds() >= UNDECODABLE_WAIT_SECONDS:
+        if idle_time.total_seconds() >= ROLLOUT_WAIT_SECONDS:
             return True
         results = {record.entry.step: record.entry.result for record in records if isinstance(record.entry, StepDone)}
         try:
