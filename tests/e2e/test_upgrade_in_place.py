@@ -14,9 +14,12 @@ from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from shop.audit.runner import audit_databases
 from tests.conftest import PlatformFactory
+from tests.shop_system import SHOP
 from tests.temp_databases import TempDatabaseManager
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
+# The dumps get older every day, and their records must not be purged.
+KEEP_RECORDS = {"idempotency_key_retention_days": 3650, "transaction_history_retention_days": 3650}
 DUMPS = {path.stem: path.read_text() for path in (Path(__file__).parent / "earlier_databases").glob("*.sql")}
 
 
@@ -36,7 +39,7 @@ async def restore(url: str, dump: str) -> None:
         await connection.close()
 
 
-@pytest.mark.sample
+@pytest.mark.sweep
 def test_unfinished_orders_of_an_earlier_version_finish(
     start_platform: PlatformFactory, administrator: TempDatabaseManager
 ) -> None:
@@ -47,7 +50,9 @@ def test_unfinished_orders_of_an_earlier_version_finish(
         assert asyncio.run(count_pending_orders(urls["order"])) == 3
         platform.down()
 
-        platform.up(PlatformOptions(postgres_url=administrator.url, redis_url=redis_url), stop_with_parent=True)
+        environ = {name: service.to_environ(KEEP_RECORDS) for name, service in SHOP.services.items()}
+        options = PlatformOptions(postgres_url=administrator.url, redis_url=redis_url, environ=environ)
+        platform.up(options, stop_with_parent=True)
 
         report = asyncio.run(audit_databases(urls, SystemClock(), WAIT_TIMEOUT_SECONDS, print))
         assert (report.settled, report.violations) == (True, ())

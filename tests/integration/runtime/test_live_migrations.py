@@ -240,6 +240,7 @@ async def test_an_index_build_whose_connection_is_lost_is_resumed(lamps: Lamps) 
     assert await lamps.sql.fetchval(INDEXES) == [True]
 
 
+@pytest.mark.sweep
 async def test_an_index_build_that_outlives_its_migrator_is_accepted(lamps: Lamps) -> None:
     lamps.write("v2", "v1", BLOCK, BUILD_INDEX)
     await lamps.other.execute("BEGIN; INSERT INTO lamps VALUES (1)")
