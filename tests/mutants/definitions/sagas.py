@@ -133,8 +133,8 @@ MUTANTS = (
     Mutant(
         "a result that cannot be decoded is reported as a rejection",
         "libs/dockyard/execution/results.py",
-        "except InvalidRequestError as error:\n        raise InDoubtError",
-        "except () as error:\n        raise InDoubtError",
+        "raise unreadable_result_error(error) from error",
+        "raise",
         (f"{UNSTORED_REJECTIONS}::test_result_that_cannot_be_decoded_is_not_a_rejection",),
     ),
     Mutant(
