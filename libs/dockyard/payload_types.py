@@ -67,20 +67,16 @@ def _annotations_of(model: type[Any]) -> Mapping[str, Any]:
 
 
 def _classes_in(annotation: Any) -> Iterator[Any]:
-    """Yield the classes in an annotation, except those that have a Pydantic serializer or schema of their own."""
+    """Yield the classes in an annotation, except those whose Pydantic schema it customises."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
-        if not any(map(_customises_serialisation, arguments[1:])):
+        if not any(hasattr(metadata, "__get_pydantic_core_schema__") for metadata in arguments[1:]):
             yield from _classes_in(arguments[0])
     elif origin is not Literal:
         if isinstance(origin or annotation, type):
             yield origin or annotation
         for argument in arguments:
             yield from _classes_in(argument)
-
-
-def _customises_serialisation(metadata: object) -> bool:
-    return isinstance(metadata, pydantic.PlainSerializer | pydantic.WrapSerializer | pydantic.GetPydanticSchema)
 
 
 def _pydantic_problem(field: PayloadField) -> str:

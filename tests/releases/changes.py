@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.architecture.source_files import ROOT
+
 SYSTEM = Path(__file__).parent / "system"
 CONTRACTS, SALES, WALLETS = "contracts.py", "sales/main.py", "wallets/main.py"
 
@@ -28,10 +30,10 @@ def write_release(directory: Path, edits: Sequence[Edit] = ()) -> Path:
     return directory
 
 
-def migration(revision: str, *statements: str) -> Edit:
-    """Return the edit that adds a migration after the first one, which runs outside a transaction."""
-    lines = ["from alembic import op", f"revision, down_revision = {revision!r}, 'v1'", "def upgrade():"]
-    lines += ["    with op.get_context().autocommit_block():", *(f"        op.execute({sql!r})" for sql in statements)]
+def migration(revision: str, parent: str, sql: str) -> Edit:
+    """Return the edit that adds a migration whose statement runs outside a transaction."""
+    lines = ["from alembic import op", f"revision, down_revision = {revision!r}, {parent!r}", "def upgrade():"]
+    lines += ["    with op.get_context().autocommit_block():", f"        op.execute({sql!r})"]
     return Edit(f"wallets/migrations/versions/{revision}.py", "", "\n".join(lines))
 
 
@@ -79,8 +81,10 @@ NEW_EVENT_TYPE = [
     Edit(SALES, PUBLISH, PUBLISH.replace("Sold", "Invoiced")),
     Edit(WALLETS, "contracts.SALES, contracts.Sold", "contracts.SALES, contracts.Sold, contracts.Invoiced"),
 ]
+# The second migration is the example in docs/migrations.md.
 LIVE_MIGRATION = [
-    migration("v2", "ALTER TYPE currency ADD VALUE 'USD'", "CREATE INDEX CONCURRENTLY by_sale ON effects (sale)")
+    Edit("wallets/migrations/versions/v2.py", "", (ROOT / "examples/how_to/concurrent_index.py").read_text()),
+    migration("v3", "v2", "ALTER TYPE currency ADD VALUE 'USD'"),
 ]
 SAFE_CHANGES = {
     "new field": NEW_FIELD,
@@ -111,5 +115,9 @@ UNSAFE_CHANGES = {
         "wallets",
         "Debit.cents .* give it one `alias`",
     ),
-    "two migration heads": ([migration("v2a", "SELECT 1"), migration("v2b", "SELECT 1")], "wallets", "v2a.*v2b.*merge"),
+    "two migration heads": (
+        [migration("v2a", "v1", "SELECT 1"), migration("v2b", "v1", "SELECT 1")],
+        "wallets",
+        "v2a.*v2b.*merge",
+    ),
 }

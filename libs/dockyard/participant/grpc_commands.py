@@ -4,8 +4,10 @@ Each command in a batch has its own idempotency key, deadline, trace and outcome
 """
 
 import asyncio
+import logging
 import math
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from itertools import islice
 from typing import Any
 
@@ -91,7 +93,7 @@ class ActionDispatcher:
 
     def __init__(self, runtime: ParticipantRuntime) -> None:
         self._runtime = runtime
-        self._logged_actions: set[str] = set()
+        self._logged: set[tuple[int, str]] = set()
         self._late_timeouts: dict[BarrierKey, str] = {}
 
     async def execute(self, message: participant_pb2.Command) -> bytes:
@@ -130,16 +132,25 @@ class ActionDispatcher:
             raise
 
     def _parse(self, message: participant_pb2.Command, operation: Operation) -> tuple[Action[Any, Any], Any]:
-        """Return a command's action and request. Log, once for each action, what this release does not know."""
-        try:
+        """Return a command's action and request, and log what this release does not know."""
+        # An unknown action or value is normal during a rollout. A missing compensation is more often a mistake.
+        with self._logging_once(logging.WARNING, message.action):
             action = self._runtime.get_action(message.action)
-            if message.needs_compensation:
+            request = decode_request(action, message) if operation is Operation.DO else None
+        if message.needs_compensation:
+            with self._logging_once(logging.ERROR, message.action):
                 self._runtime.require_compensation(message.action)
-            return action, decode_request(action, message) if operation is Operation.DO else None
-        except UnknownContractError:
-            if message.action not in self._logged_actions and len(self._logged_actions) < LOGGED_ACTIONS_MAX:
-                self._logged_actions.add(message.action)
-                log.exception("participant cannot run a command; it must wait", extra={"action": message.action})
+        return action, request
+
+    @contextmanager
+    def _logging_once(self, level: int, action: str) -> Iterator[None]:
+        try:
+            yield
+        except UnknownContractError as error:
+            if (level, action) not in self._logged and len(self._logged) < LOGGED_ACTIONS_MAX:
+                self._logged.add((level, action))
+                extra = {"action": action, "error": error.message}
+                log.log(level, "participant cannot run a command, which waits for another release", extra=extra)
             raise
 
 

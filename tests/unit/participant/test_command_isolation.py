@@ -183,7 +183,9 @@ async def test_missing_compensation_is_logged_once_per_action(caplog: pytest.Log
     for action in ("first", "first", "second"):
         with pytest.raises(UnknownContractError):
             await dispatcher.execute(
-                participant_pb2.Command(action=action, operation=participant_pb2.OPERATION_DO, needs_compensation=True)
+                participant_pb2.Command(
+                    action=action, operation=participant_pb2.OPERATION_UNDO, needs_compensation=True
+                )
             )
     logged = [(record.levelname, vars(record)["action"]) for record in caplog.records]
     assert logged == [("ERROR", "first"), ("ERROR", "second")]

@@ -8,7 +8,6 @@ from pydantic import BaseModel, SecretStr
 from dockyard import Saga, SagaRun
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.payloads import Codec
-from dockyard.saga.definition import InvalidSagaDefinitionError
 from dockyard.saga.run import SagaStep
 
 
@@ -33,5 +32,5 @@ def test_input_field_that_would_be_stored_masked_is_rejected() -> None:
     class Payment(BaseModel):
         card: SecretStr | None
 
-    with pytest.raises(InvalidSagaDefinitionError, match="card"):
+    with pytest.raises(TypeError, match=r"Payment\.card .* `sensitive`"):
         Saga("pay", input=Payment, sensitive=["card"])
