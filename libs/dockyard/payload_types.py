@@ -9,19 +9,33 @@ from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin, get_
 import msgspec
 import msgspec.inspect
 import pydantic
+import pydantic.dataclasses
 from google.protobuf.message import Message
 from pydantic.fields import FieldInfo
 
 SECRET_TYPES = (pydantic.Secret, pydantic.SecretStr, pydantic.SecretBytes)
+EXPIRING_TYPES = (pydantic.FutureDate, pydantic.FutureDatetime)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PayloadField:
-    """A field of a Pydantic model, dataclass or msgspec struct."""
+    """A field of a model. `uses_pydantic` is also true for a plain dataclass inside a Pydantic model."""
 
     owner: type[Any]
     name: str
     annotation: Any
+    uses_pydantic: bool
+
+
+def is_pydantic(cls: type) -> bool:
+    """Return whether `cls` is a Pydantic model or a Pydantic dataclass."""
+    return issubclass(cls, pydantic.BaseModel) or pydantic.dataclasses.is_pydantic_dataclass(cls)
+
+
+def pydantic_fields(cls: Any) -> Mapping[str, FieldInfo]:
+    """Return the fields of a Pydantic model or dataclass. Any other class has none."""
+    fields: Mapping[str, FieldInfo] = cls.__pydantic_fields__ if is_pydantic(cls) else {}
+    return fields
 
 
 def is_model(cls: Any) -> bool:
@@ -33,16 +47,21 @@ def is_model(cls: Any) -> bool:
 
 def walk_fields(annotation: Any) -> list[PayloadField]:
     """Return the fields of every model that a type is or contains, at any depth."""
-    models = dict.fromkeys(filter(is_model, _classes_in(annotation)))
-    pending, fields = list(models), []
+    pending = [(cls, is_pydantic(cls)) for cls in models_in(annotation)]
+    seen, fields = set(), []
     while pending:
-        owner = pending.pop(0)
-        for name, hint in _annotations_of(owner).items():
-            fields.append(PayloadField(owner, name, hint))
-            new = [cls for cls in dict.fromkeys(_classes_in(hint)) if is_model(cls) and cls not in models]
-            models |= dict.fromkeys(new)
-            pending += new
+        owner, uses_pydantic = item = pending.pop(0)
+        if item not in seen:
+            seen.add(item)
+            for name, hint in annotations_of(owner).items():
+                fields.append(PayloadField(owner, name, hint, uses_pydantic))
+                pending += [(cls, uses_pydantic or issubclass(cls, pydantic.BaseModel)) for cls in models_in(hint)]
     return fields
+
+
+def models_in(annotation: Any) -> list[type]:
+    """Return the models that an annotation names, such as `Line` in `list[Line] | None`."""
+    return list(dict.fromkeys(filter(is_model, _classes_in(annotation))))
 
 
 def check_payload_type(cls: type) -> None:
@@ -50,15 +69,16 @@ def check_payload_type(cls: type) -> None:
     if not (is_model(cls) or issubclass(cls, Message)):
         raise TypeError(f"{cls.__name__} must be a Pydantic model, a dataclass or a protobuf message")
     for field in walk_fields(cls):
-        find_problem = _pydantic_problem if issubclass(field.owner, pydantic.BaseModel) else _msgspec_problem
+        find_problem = _pydantic_problem if field.uses_pydantic else _msgspec_problem
         if problem := find_problem(field):
             name = f"{field.owner.__name__}.{field.name}"
             raise TypeError(f"{cls.__name__} cannot be sent or stored: the field {name} {problem}")
 
 
-def _annotations_of(model: type[Any]) -> Mapping[str, Any]:
-    if issubclass(model, pydantic.BaseModel):
-        return {name: field.rebuild_annotation() for name, field in model.model_fields.items()}
+def annotations_of(model: type[Any]) -> Mapping[str, Any]:
+    """Return the types of a model's fields by name."""
+    if is_pydantic(model):
+        return {name: field.rebuild_annotation() for name, field in pydantic_fields(model).items()}
     # A name that is defined later cannot be checked yet. The codec still checks each value.
     with suppress(NameError):
         hints = get_type_hints(model, include_extras=True)
@@ -80,7 +100,7 @@ def _classes_in(annotation: Any) -> Iterator[Any]:
 
 
 def _pydantic_problem(field: PayloadField) -> str:
-    info: FieldInfo = field.owner.model_fields[field.name]
+    info = pydantic_fields(field.owner).get(field.name) or FieldInfo()
     if info.exclude:
         return "is excluded, so its value would be lost; remove `exclude`, or use another model"
     written = info.serialization_alias or field.name
@@ -93,17 +113,22 @@ def _pydantic_problem(field: PayloadField) -> str:
             return f"has the type {cls.__name__}, which Pydantic cannot write as JSON; add a serializer and a validator"
         if issubclass(cls, SECRET_TYPES):
             return "would be written as asterisks; use a plain type, and encrypt the value or list it in `sensitive`"
+        if cls in EXPIRING_TYPES:
+            return "could not be read once its time has passed; use a plain type, and check it in the route or handler"
     return ""
 
 
 def _accepted_keys(field: PayloadField, info: FieldInfo) -> list[object]:
-    alias, config = info.validation_alias, field.owner.model_config
+    alias = info.validation_alias
+    config = getattr(field.owner, "model_config", None) or getattr(field.owner, "__pydantic_config__", {})
     aliases = alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias]
     is_read_by_name = alias is None or config.get("validate_by_name") or config.get("populate_by_name")
     return [*aliases, field.name] if is_read_by_name else [*aliases]
 
 
 def _has_serializer(field: PayloadField) -> bool:
+    if not is_pydantic(field.owner):
+        return False
     decorators = field.owner.__pydantic_decorators__
     names = {name for decorator in decorators.field_serializers.values() for name in decorator.info.fields}
     return bool(decorators.model_serializers or names & {field.name, "*"})
@@ -113,7 +138,7 @@ def _has_serializer(field: PayloadField) -> bool:
 def _is_pydantic_type(cls: type) -> bool:
     if cls in {Callable, type} or issubclass(cls, Message | msgspec.Struct):
         return False
-    if is_model(cls) or cls.__module__ in {"builtins", "types", "typing"}:
+    if is_model(cls) or cls.__module__ in {"builtins", "collections", "types", "typing"}:
         return True
     try:
         pydantic.TypeAdapter(cls)
@@ -125,6 +150,8 @@ def _is_pydantic_type(cls: type) -> bool:
 def _msgspec_problem(field: PayloadField) -> str:
     if issubclass(field.owner, msgspec.Struct) and field.owner.__struct_config__.forbid_unknown_fields:
         return "is in a struct that would refuse the fields of a newer release; remove `forbid_unknown_fields`"
+    if any(isinstance(default, FieldInfo) for default in _dataclass_defaults(field)):
+        return "has a Pydantic `Field`, which applies only if the outer type is a Pydantic model; make it one"
     if isinstance(field.annotation, dataclasses.InitVar):
         return "is an `InitVar`, whose value is not kept; make it an ordinary field"
     try:
@@ -139,9 +166,19 @@ def _msgspec_problem(field: PayloadField) -> str:
     return ""
 
 
+def _dataclass_defaults(field: PayloadField) -> list[object]:
+    fields = dataclasses.fields(field.owner) if dataclasses.is_dataclass(field.owner) else ()
+    return [other.default for other in fields if other.name == field.name]
+
+
 @cache
 def _is_msgspec_type(cls: type) -> bool:
-    if is_model(cls) or issubclass(cls, Message) or cls is object or cls.__module__ in {"types", "typing"}:
+    if (
+        is_model(cls)
+        or issubclass(cls, Message)
+        or cls in {object, msgspec.UnsetType}
+        or cls.__module__ in {"types", "typing"}
+    ):
         return True
     return not isinstance(msgspec.inspect.type_info(cls), msgspec.inspect.CustomType)
 

@@ -1,9 +1,9 @@
 """Serialisation of requests, results, saga inputs, events and snapshots. A value arrives unchanged, or is refused."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
-from functools import cache
+from functools import cache, cached_property
 from types import NoneType
 from typing import Any, Generic, TypeVar
 
@@ -13,7 +13,7 @@ from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
 
 from dockyard.errors import InvalidRequestError, PayloadTooLargeError, UnknownContractError
-from dockyard.payload_types import check_payload_type, field_values, is_model
+from dockyard.payload_types import check_payload_type, field_values, is_model, is_pydantic
 
 T = TypeVar("T")
 
@@ -22,6 +22,7 @@ PAYLOAD_BYTES_MAX = 256 * 1024
 # The limit for one value in the saga log. It is higher because a protobuf message grows when it is converted to JSON.
 SAGA_VALUE_BYTES_MAX = 1024 * 1024
 ERROR_TEXT_LENGTH_MAX = 1000
+PLAIN_TYPES = {str, int, bool, float, NoneType}
 # The protobuf messages whose JSON keys are not the names of their fields.
 FREE_FORM_MESSAGES = {f"google.protobuf.{name}" for name in ("Any", "Struct", "Value", "ListValue")}
 
@@ -48,20 +49,26 @@ class Codec(Generic[T]):
 
     def __init__(self, payload_type: type[T] | None) -> None:
         self.type: Any = payload_type or NoneType
-        self._is_protobuf = issubclass(self.type, Message)
-        self._is_pydantic = issubclass(self.type, pydantic.BaseModel)
+        if not isinstance(self.type, type):
+            raise TypeError(f"{payload_type} must be one class; derive one from it, or wrap it in a model")
         if self.type is not NoneType:
             check_payload_type(self.type)
+        self._is_protobuf = issubclass(self.type, Message)
         self.name: str = self.type.DESCRIPTOR.full_name if issubclass(self.type, Message) else self.type.__name__
+
+    @cached_property
+    def _pydantic(self) -> pydantic.TypeAdapter[Any] | None:
+        """Created on first use, because a model may name a class that is defined later."""
+        return pydantic.TypeAdapter(self.type) if is_pydantic(self.type) else None
 
     def encode(self, value: T) -> bytes:
         """Return the bytes of a value. Raises `TypeError` if it has another type, or if `decode` would change it."""
         self.check_type(value)
         with self._refusing():
             data = self._dump(value)
-            changed = find_change(value, self.decode(data), self.name)
+            changed = find_change(value, self.decode(data))
         if changed:
-            raise TypeError(f"{self.name} cannot be sent or stored: {changed}")
+            raise TypeError(f"{self.name} cannot be sent or stored: {self.name}{changed}")
         return data
 
     def decode(self, data: bytes) -> T:
@@ -69,8 +76,8 @@ class Codec(Generic[T]):
         with self._reporting_invalid_data():
             if self._is_protobuf:
                 value: T = self.type.FromString(data)
-            elif self._is_pydantic:
-                value = _parse_model(self.type, data)
+            elif self._pydantic:
+                value = _parse_model(self._pydantic, data)
             else:
                 value = msgspec.json.decode(data or b"null", type=self.type, dec_hook=decode_nested)
         return value
@@ -111,9 +118,9 @@ class Codec(Generic[T]):
     def _dump(self, value: Any) -> bytes:
         if self._is_protobuf:
             return bytes(value.SerializeToString(deterministic=True))
-        if self._is_pydantic:
+        if self._pydantic:
             # Pydantic's warnings quote the value, and what they warn of is refused anyway.
-            return str(value.model_dump_json(by_alias=True, round_trip=True, warnings=False)).encode()
+            return self._pydantic.dump_json(value, by_alias=True, round_trip=True, warnings=False)
         return b"" if value is None else msgspec.json.encode(value, enc_hook=encode_nested)
 
     @contextmanager
@@ -139,14 +146,14 @@ class Codec(Generic[T]):
             raise InvalidRequestError(f"invalid {self.name}: {error}") from error
 
 
-def _parse_model(model: Any, data: bytes) -> Any:
+def _parse_model(model: pydantic.TypeAdapter[Any], data: bytes) -> Any:
     """Parse a Pydantic model, and ignore unknown fields even if the model forbids them in its API."""
     try:
-        return model.model_validate_json(data)
+        return model.validate_json(data)
     except pydantic.ValidationError as error:
         if all(item["type"] not in {"extra_forbidden", "unexpected_keyword_argument"} for item in error.errors()):
             raise
-    return model.model_validate_json(data, extra="ignore")
+    return model.validate_json(data, extra="ignore")
 
 
 def _known_fields(data: Any, message: Any) -> Any:
@@ -166,6 +173,8 @@ def _known_fields(data: Any, message: Any) -> Any:
 def encode_nested(value: object) -> Any:
     """Convert a Pydantic model or protobuf message inside a value that msgspec encodes."""
     value_type: type = type(value)
+    if not isinstance(value, pydantic.BaseModel | Message):
+        raise TypeError(f"a {value_type.__name__} cannot be written as JSON at this place; use a Pydantic model")
     return codec_for(value_type).to_json(value)
 
 
@@ -174,37 +183,48 @@ def decode_nested(cls: type, data: Any) -> Any:
     return data if cls is object else codec_for(cls).from_json(data)
 
 
-def find_change(sent: Any, received: Any, path: str) -> str:
-    """Describe the first place at which two values differ, or return "". The text has no values, which may be secret.
+def find_change(sent: Any, received: Any, *, exact: bool = False) -> str:
+    """Describe the first place at which two values differ, such as ".lines.0 is ...", or return "".
 
-    A sequence may change between list and tuple, and a datetime's time zone becomes its offset.
+    The text has no values, which may be secret. Models are compared by their fields, whatever their `__eq__` does.
+    Unless `exact` is true, a value may become an equal one of a related type, as an int in a float field does.
     """
-    if sent == received or (sent != sent and received != received):  # noqa: PLR0124  # NaN is not equal to itself.
+    is_same_type = type(sent) is type(received)
+    if is_same_type and type(sent) in PLAIN_TYPES and sent == received:
         return ""
-    if isinstance(sent, datetime) and isinstance(received, datetime) and sent.isoformat() == received.isoformat():
-        return ""  # In the hour that repeats when summer time ends, Python finds them unequal.
-    parts = _parts_getter(sent, received)
-    if parts is None:
-        if type(sent) is type(received):
-            return f"{path} would arrive with another value; check its validators and serializers"
+    before, after = _parts(sent), _parts(received)
+    is_related = type(before) is type(after) and not is_model(type(sent)) and (before is not None or sent == received)
+    if not is_same_type and (exact or not (is_related or _is_same_model(sent, received))):
         remedy = "give the field a type that JSON can tell apart, and use no subclass, infinity or NaN"
-        return f"{path} is {type(sent).__name__}, but would arrive as {type(received).__name__}; {remedy}"
-    before, after = parts(sent), parts(received)
+        return f" is {type(sent).__name__}, but would arrive as {type(received).__name__}; {remedy}"
+    if before is None or after is None:
+        return "" if _is_equal(sent, received) else " would arrive with another value; check its validators"
     if before.keys() != after.keys():
-        return f"{path} would arrive with other keys or items; annotate their types"
-    changes = (find_change(item, after[key], f"{path}.{key}") for key, item in before.items())
-    return next(filter(None, changes), "")
+        return " would arrive with other keys or items; annotate their types"
+    for key, item in before.items():
+        if change := find_change(item, after[key], exact=exact):
+            return f".{key}{change}"
+    return ""
 
 
-def _parts_getter(sent: Any, received: Any) -> Callable[[Any], Mapping[Any, Any]] | None:
-    """Return the function that lists the parts of both values, if they are containers of one kind."""
-    if type(sent) is type(received) and is_model(type(sent)):
-        return field_values
-    if isinstance(sent, Mapping) and isinstance(received, Mapping):
-        return dict
-    if isinstance(sent, list | tuple) and isinstance(received, list | tuple):
-        return lambda items: dict(enumerate(items))
-    return None
+def _parts(value: Any) -> Mapping[Any, Any] | None:
+    if isinstance(value, list | tuple):
+        return dict(enumerate(value))
+    if isinstance(value, Mapping):
+        return dict(value)
+    return field_values(value) if is_model(type(value)) else None
+
+
+def _is_same_model(sent: Any, received: Any) -> bool:
+    """Return whether a generic Pydantic model has only received its type arguments."""
+    metadata = getattr(received, "__pydantic_generic_metadata__", {})
+    return metadata.get("origin") is type(sent)
+
+
+def _is_equal(sent: Any, received: Any) -> bool:
+    if isinstance(sent, datetime) and sent.isoformat() == received.isoformat():
+        return True  # In the hour that repeats when summer time ends, a time zone and its offset compare as unequal.
+    return bool(sent == received or (sent != sent and received != received))  # noqa: PLR0124  # NaN.
 
 
 @cache

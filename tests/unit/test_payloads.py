@@ -3,7 +3,7 @@
 import math
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime
 from decimal import Decimal
 from pathlib import Path
@@ -102,12 +102,23 @@ class Closed(msgspec.Struct, forbid_unknown_fields=True):
     count: int
 
 
+@pydantic.dataclasses.dataclass
+class Checked:
+    count: int = pydantic.Field(ge=0, alias="n")
+    tags: list[str] = pydantic.Field(default_factory=list)
+
+
+@dataclass
+class HasChecked:
+    checked: Checked
+
+
 def model(annotation: Any, default: Any = ..., **config: Any) -> type[BaseModel]:
     return pydantic.create_model("Sample", __config__=cast(ConfigDict, config), value=(annotation, default))
 
 
 @pytest.mark.parametrize(
-    ("payload_type", "field"),
+    ("payload_type", "name"),
     [
         (Renamed, "Renamed.quantity"),
         (model(dict[str, list[Renamed]]), "Renamed.quantity"),
@@ -119,10 +130,12 @@ def model(annotation: Any, default: Any = ..., **config: Any) -> type[BaseModel]
         (Either, "Either.value"),
         (Located, "Located.path"),
         (Closed, "Closed.count"),
+        (HasChecked, "Checked.count"),
+        (model(pydantic.FutureDatetime), "Sample.value"),
     ],
 )
-def test_type_that_would_change_its_values_is_refused_with_the_field(payload_type: type, field: str) -> None:
-    with pytest.raises(TypeError, match=f"the field {field} "):
+def test_type_that_would_change_its_values_is_refused_with_the_field(payload_type: type, name: str) -> None:
+    with pytest.raises(TypeError, match=f"the field {name} "):
         Codec(payload_type)
 
 
@@ -132,7 +145,7 @@ class Longer(Model):
 
 @dataclass
 class Loose:
-    value: Any
+    value: Any = field(compare=False)
 
 
 @pytest.mark.parametrize(
@@ -176,7 +189,7 @@ class Priced(RequestBody):
 @dataclass
 class Mixed:
     priced: Priced
-    field: Field
+    message: Field
     at: datetime
 
 
@@ -184,7 +197,17 @@ def test_computed_fields_own_serializers_and_mixed_libraries_are_accepted() -> N
     repeated_hour = datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
     value = Mixed(Priced(price=7, pin=pydantic.SecretStr("1234")), Field(number=3), repeated_hour)
     arrived = Codec(Mixed).decode(Codec(Mixed).encode(value))
-    assert (arrived.priced, arrived.field, arrived.at.isoformat()) == (value.priced, value.field, value.at.isoformat())
+    assert (arrived.priced, arrived.message, arrived.at.isoformat()) == (
+        value.priced,
+        value.message,
+        value.at.isoformat(),
+    )
+
+
+def test_pydantic_reads_its_own_dataclasses_and_those_inside_its_models() -> None:
+    assert vars(Codec(Checked).decode(b'{"n": 5}')) == {"count": 5, "tags": []}
+    located = model(Located)(value=Located({"home": Path("/home")}))
+    assert Codec(type(located)).decode(Codec(type(located)).encode(located)) == located
 
 
 def test_unknown_fields_are_ignored_even_if_the_model_forbids_them() -> None:

@@ -9,7 +9,7 @@ import msgspec
 
 from dockyard.errors import InvalidRequestError
 from dockyard.eventsourcing.events import EventCodec
-from dockyard.payload_types import walk_fields
+from dockyard.payload_types import field_values, is_model, walk_fields
 from dockyard.payloads import decode_nested, encode_nested, find_change
 
 # The attributes of `Aggregate` itself, which are not part of a snapshot.
@@ -50,8 +50,12 @@ class SnapshotCodec:
         """Return the attributes that `apply` has set, as JSON. Raises `ValueError` if `decode` would change them."""
         state = {name: value for name, value in vars(aggregate).items() if name in self._types}
         encoded = msgspec.json.encode(state, enc_hook=encode_nested).decode()
-        if changed := [name for name, value in self.decode(encoded).items() if find_change(state[name], value, name)]:
+        decoded = self.decode(encoded)
+        # `apply` continues with the restored objects, so equal values are not enough.
+        if changed := [name for name, value in state.items() if _would_change(value, decoded.get(name))]:
             raise ValueError(f"JSON does not preserve {', '.join(changed)} of {self._cls.__name__}")
+        if _shares_an_object(state, set()):
+            raise ValueError(f"JSON would split an object to which {self._cls.__name__} has two references")
         return encoded
 
     def decode(self, state: str) -> dict[str, Any]:
@@ -64,3 +68,18 @@ class SnapshotCodec:
     @cached_property
     def _types(self) -> Mapping[str, Any]:
         return {name: hint for name, hint in get_type_hints(self._cls).items() if get_origin(hint) is not ClassVar}
+
+
+def _would_change(value: object, restored: object) -> bool:
+    return value != restored or bool(find_change(value, restored, exact=True))
+
+
+def _shares_an_object(value: Any, seen: set[int]) -> bool:
+    """Return whether a mutable object occurs twice. Only unhashable objects count as mutable."""
+    if type(value).__hash__ is None:
+        if id(value) in seen:
+            return True
+        seen.add(id(value))
+    parts = field_values(value) if is_model(type(value)) else value
+    items = parts.values() if isinstance(parts, Mapping) else parts if isinstance(parts, list | tuple) else ()
+    return any(_shares_an_object(item, seen) for item in items)

@@ -13,17 +13,27 @@ from datetime import UTC, datetime
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
 from enum import Enum
 from functools import cache, partial
-from typing import Any, Literal, get_args, get_origin
+from typing import Any, NamedTuple
 
 import msgspec
 import pydantic
 from google.protobuf.message import Message
+from pydantic.fields import FieldInfo
 
-from dockyard.payload_types import SECRET_TYPES, field_values, is_model
+from dockyard.payload_types import (
+    SECRET_TYPES,
+    annotations_of,
+    field_values,
+    is_model,
+    is_pydantic,
+    models_in,
+    pydantic_fields,
+)
 from dockyard.runtime.caller import ClientKey
 
 DIGEST_BYTES = 32
 EXACT = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
+NO_DEFAULT = (msgspec.NODEFAULT, dataclasses.MISSING)
 ANY_VALUE: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(Any)
 
 
@@ -52,17 +62,18 @@ class Fingerprint(msgspec.Struct, frozen=True):
         return Fingerprint(combine(self.stored), combine(self.legacy))
 
 
-def fingerprint_of(request: object, prefix: bytes = b"") -> Fingerprint:
+def fingerprint_of(request: object, prefix: bytes = b"", declared: object = None) -> Fingerprint:
     """Return the fingerprint of a request.
 
     Args:
         request: A payload, bytes, or built-in containers of them.
         prefix: Further content that must be equal, such as the name of the action.
+        declared: The declared type of the request. If the request has any other class, its name counts too.
 
     Raises:
         TypeError: If a value has a type that cannot be written as JSON.
     """
-    meaning = hashlib.sha256(b"meaning\0" + prefix + ascii(_meaning(request)).encode()).digest()
+    meaning = hashlib.sha256(b"meaning\0" + prefix + ascii(_meaning(request, declared)).encode()).digest()
     encoded = _legacy_encoding(request)
     return Fingerprint(meaning, b"" if encoded is None else hashlib.sha256(prefix + encoded).digest())
 
@@ -82,19 +93,22 @@ def _split(digests: bytes) -> list[bytes]:
     return [digests[start : start + DIGEST_BYTES] for start in range(0, len(digests), DIGEST_BYTES)]
 
 
-def _meaning(value: Any) -> Any:
-    """Convert a value to built-in types whose `ascii` is the same for equal values. Stored digests depend on this."""
+def _meaning(value: Any, declared: object = None) -> Any:
+    """Convert a value to built-in types whose `ascii` is the same for equal values. Stored digests depend on this.
+
+    `declared` is the only model that the value may be or contain. Others are members of a union, and keep their names.
+    """
     if value is None or type(value) in {str, int, bool, bytes}:
         return value
-    if isinstance(value, Message):
-        return value.SerializeToString(deterministic=True)
-    if is_model(type(value)):
-        return _model_meaning(value)
+    if isinstance(value, Message) or is_model(type(value)):
+        content = value.SerializeToString(deterministic=True) if isinstance(value, Message) else _model_meaning(value)
+        return content if type(value) is declared else [type(value).__name__, content]
     if isinstance(value, Mapping):
-        return dict(sorted({ascii(_meaning(key)): _meaning(item) for key, item in value.items()}.items()))
-    if isinstance(value, Set):
-        return sorted(map(_meaning, value), key=ascii)
-    return list(map(_meaning, value)) if isinstance(value, list | tuple) else _scalar_meaning(value)
+        return dict(sorted({ascii(_meaning(key)): _meaning(item, declared) for key, item in value.items()}.items()))
+    if isinstance(value, Set | list | tuple):
+        items = [_meaning(item, declared) for item in value]
+        return sorted(items, key=ascii) if isinstance(value, Set) else items
+    return _scalar_meaning(value)
 
 
 def _scalar_meaning(value: Any) -> Any:
@@ -114,46 +128,66 @@ def _scalar_meaning(value: Any) -> Any:
         raise TypeError(f"a request with a {type(value).__name__} needs the argument `fingerprint`") from None
 
 
+class _Field(NamedTuple):
+    """A field's name on the wire, the only model that it may hold, and the function that returns its default."""
+
+    key: str
+    model: type | None = None
+    get_default: Callable[[], Any] | None = None
+
+
 def _model_meaning(model: Any) -> dict[str, Any]:
     cls: type = type(model)
-    defaults, meaning = _defaults_of(cls), {}
-    for name, value in sorted(field_values(model).items()):
-        item = _meaning(value)
-        if name not in defaults or not (_is_generated(model, name, item) or item == _meaning(defaults[name]())):
-            meaning[name] = item
-    if isinstance(model, msgspec.Struct) and model.__struct_config__.tag is not None:
-        meaning[""] = model.__struct_config__.tag
-    return meaning
+    fields, meaning = _fields_of(cls), {}
+    for name, value in field_values(model).items():
+        field = fields.get(name) or _Field(name)
+        if not _has_default(model, name, value, field):
+            meaning[field.key] = _meaning(value, field.model)
+    return dict(sorted(meaning.items()))
 
 
-def _is_generated(model: Any, name: str, meaning: Any) -> bool:
-    """Return whether a default such as `uuid4` has set a field. A container may have been filled since."""
+def _has_default(model: Any, name: str, value: Any, field: _Field) -> bool:
+    if field.get_default is None:
+        return False
+    default = field.get_default()
+    # A default such as `uuid4` differs each time. An unset container may have been filled since.
     is_unset = isinstance(model, pydantic.BaseModel) and name not in model.model_fields_set
-    return is_unset and not isinstance(meaning, list | dict)
+    is_generated = is_unset and not (isinstance(value, Mapping | Set | list) or is_model(type(value)))
+    if value is default or is_generated:
+        return True
+    if is_model(type(value)) and type(value) is type(default):
+        return _model_meaning(value) == _model_meaning(default)
+    return bool(value == default)
 
 
 @cache
-def _defaults_of(cls: type[Any]) -> Mapping[str, Callable[[], Any]]:
-    """Return the functions that return a model's defaults, except for tags, which tell the members of a union apart."""
-    if issubclass(cls, pydantic.BaseModel):
+def _fields_of(cls: type[Any]) -> Mapping[str, _Field]:
+    models = {name: models_in(annotation) for name, annotation in annotations_of(cls).items()}
+    only = {name: found[0] for name, found in models.items() if len(found) == 1}
+    if is_pydantic(cls):
         return {
-            name: partial(field.get_default, call_default_factory=True)
-            for name, field in cls.model_fields.items()
-            if not (field.is_required() or _is_tag(field.annotation) or field.default_factory_takes_validated_data)
+            name: _Field(field.serialization_alias or name, only.get(name), _pydantic_default(field))
+            for name, field in pydantic_fields(cls).items()
         }
     fields = msgspec.structs.fields(cls) if issubclass(cls, msgspec.Struct) else dataclasses.fields(cls)
-    missing = (msgspec.NODEFAULT, dataclasses.MISSING)
-    defaults: dict[str, Any] = {}
-    for field in fields:
-        if field.default_factory not in missing:
-            defaults[field.name] = field.default_factory
-        elif field.default not in missing and not _is_tag(field.type):
-            defaults[field.name] = partial(getattr, field, "default")
-    return defaults
+    return {
+        field.name: _Field(getattr(field, "encode_name", field.name), only.get(field.name), _plain_default(field))
+        for field in fields
+    }
 
 
-def _is_tag(annotation: Any) -> bool:
-    return get_origin(annotation) is Literal and len(get_args(annotation)) == 1
+def _pydantic_default(field: FieldInfo) -> Callable[[], Any] | None:
+    has_default = not (field.is_required() or field.default_factory_takes_validated_data)
+    return partial(field.get_default, call_default_factory=True) if has_default else None
+
+
+def _plain_default(field: Any) -> Callable[[], Any] | None:
+    """Return the function for the default of a dataclass's or struct's field."""
+    if isinstance(field.default, FieldInfo):
+        return _pydantic_default(field.default)
+    if field.default_factory not in NO_DEFAULT:
+        return partial(field.default_factory)
+    return None if field.default in NO_DEFAULT else lambda: field.default
 
 
 def _legacy_encoding(request: object) -> bytes | None:

@@ -66,7 +66,7 @@ class ActionCommand:
         self.step = self.step or self.action.name
         if self.operation is Operation.DO:
             self.action.request_codec.check_type(self.request)
-        fingerprint = fingerprint_of(self.request, self.action.name.encode() + b"\0")
+        fingerprint = fingerprint_of(self.request, self.action.name.encode() + b"\0", self.action.request_codec.type)
         self.claim_request = BarrierClaimRequest(
             check_key(BarrierKey(self.transaction_id, self.step, self.operation)),
             with_http_digest(fingerprint, self.client_key, self.action.name),

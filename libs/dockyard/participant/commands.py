@@ -1,5 +1,6 @@
 """Commands: a service's own writes, which run at most once per idempotency key, as Stripe's requests do."""
 
+import inspect
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
@@ -94,6 +95,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         self._ordering_key = ordering_key
         self._reject_concurrent = reject_concurrent
         self._result_codec: Codec[ResultT] = _result_codec(function)
+        self._request_type = _request_type(function)
         self._prefetch: PrefetchFunction[RequestT] | None = None
         self._keep_keys: KeepKeys | None = None
         self._key_locks = KeyedLocks()
@@ -127,7 +129,8 @@ class CommandHandler(Generic[RequestT, ResultT]):
         """Run the command as a call does, and also report whether the result is a replay."""
         if key is None:
             return await self._submit(_CommandRequest(request))
-        content = with_http_digest(fingerprint_of(request if fingerprint is None else fingerprint), key, self.name)
+        content = fingerprint_of(request if fingerprint is None else fingerprint, declared=self._request_type)
+        content = with_http_digest(content, key, self.name)
         key = callers_key(key)
         claim_request = key_claim_request(key, self.name, content)
         if self._reject_concurrent and key in self._in_progress:
@@ -248,6 +251,11 @@ async def bind_key(context: ServiceContext, key: str, operation: str, fingerprin
         (verdict,) = await barrier.claim([BarrierClaimRequest(claim.key, claim.fingerprint, NO_EFFECT.encode())])
     if isinstance(verdict, KeyReusedVerdict):
         raise key_reused_error()
+
+
+def _request_type(handler: Callable[..., Any]) -> object:
+    _, name, *_ = *inspect.signature(handler).parameters, "", ""
+    return get_type_hints(handler).get(name)
 
 
 def _result_codec(handler: Callable[..., Any]) -> Codec[Any]:
