@@ -25,6 +25,8 @@ Remedies = Mapping[ChangeKind, str]
 
 READERS_FIRST = "older replicas cannot read the new values, so deploy this change everywhere before any code writes one"
 KEEP_NUMBER = "restore the number, and never reuse one"
+KEEP_ORDER = "restore the order or the values, and add new members only at the end"
+CONSTANT_DEFAULT = "give the field a constant default such as None, and set the value where you create the object"
 
 
 def _list_remedies(otherwise: str) -> dict[ChangeKind, str]:
@@ -34,6 +36,8 @@ def _list_remedies(otherwise: str) -> dict[ChangeKind, str]:
         ChangeKind.REMOVED: f"keep the field, with a default, until no deployed release reads it, or {otherwise}",
         ChangeKind.RENAMED: f"keep the old name, if need be as an alias, or {otherwise}",
         ChangeKind.RETYPED: f"restore the type and add a new field with a default, or {otherwise}",
+        ChangeKind.MOVED: f"{KEEP_ORDER}, or {otherwise}",
+        ChangeKind.VARYING_DEFAULT: CONSTANT_DEFAULT,
         ChangeKind.NARROWED: f"keep accepting the values that exist, and check new ones in your code, or {otherwise}",
         ChangeKind.WIDENED: f"{READERS_FIRST}, or {otherwise}",
         ChangeKind.OMITTED_DEFAULT_CHANGED: f"restore the default, which `omit_defaults` leaves out, or {otherwise}",
@@ -43,7 +47,13 @@ def _list_remedies(otherwise: str) -> dict[ChangeKind, str]:
 _NEW_VERSION = "declare a new version of the saga"
 _UPCAST = "raise the event's version and add an upcaster: `@event(NAME, version=..., upcasters=...)`"
 # Protobuf is sent and stored in its binary form, which has numbers. A saga's log has its JSON form, which has names.
-_BINARY = {ChangeKind.PROTOBUF_RENUMBERED: KEEP_NUMBER}
+_BINARY = {
+    ChangeKind.PROTOBUF_RENUMBERED: KEEP_NUMBER,
+    ChangeKind.PROTOBUF_VALUE_ADDED: (
+        "an older handler gets the new value as an unknown number, so deploy this change everywhere before any code"
+        " sends it"
+    ),
+}
 _LOGGED = {
     ChangeKind.PROTOBUF_RENAMED: "keep the old name, under which sagas store the field",
     ChangeKind.PROTOBUF_VALUE_ADDED: READERS_FIRST,
@@ -61,6 +71,8 @@ STORED_EVENT_REMEDIES = {
     ChangeKind.REMOVED: _UPCAST,
     ChangeKind.RENAMED: _UPCAST,
     ChangeKind.RETYPED: _UPCAST,
+    ChangeKind.MOVED: f"{KEEP_ORDER}, or {_UPCAST}",
+    ChangeKind.VARYING_DEFAULT: CONSTANT_DEFAULT,
     ChangeKind.NARROWED: _UPCAST,
     ChangeKind.PROTOBUF_RENAMED: _UPCAST,
 }
@@ -72,7 +84,7 @@ REMOVAL_REMEDIES = {
         "if you renamed it, keep the old name with `name=`, or a client's retry runs it a second time;"
         " otherwise keep it until no client retries it"
     ),
-    "saga": "keep passing this version to `service.coordinator` until `dockyard tx list` shows none of its sagas",
+    "saga": "keep passing this version to `service.coordinator` until `dockyard tx versions` no longer lists it",
     "aggregate": "keep the class, because its events are stored; if you renamed it, keep the old name with `name=`",
     "stored event": (
         "keep its class in the aggregate's `events`; if you renamed the class, keep the old name with `@event(NAME)`"

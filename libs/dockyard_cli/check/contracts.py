@@ -24,11 +24,14 @@ class Shape(_Record, frozen=True):
         name: An object's key in `Payload.objects`. It is not on the wire, so it is never compared.
         items: The item of a list, the items of a tuple, the key and value of a map, or the alternatives of a union.
         values: The allowed values of an enum or literal.
+        members: The value of each member of an enum, or the position of each field of an object written as an array.
+        length: The number of fields of a named tuple. Its readers refuse a longer array.
         limits: Constraints, such as `{"max_length": 64}`.
         number: The number of a protobuf field.
         in_oneof: True if a protobuf field is a member of a `oneof`.
         has_default: True if a reader accepts an object without this field.
         default: The default, if it is a constant.
+        default_varies: True if the default may differ between two loads of the same data.
         omits_default: True if a writer leaves the field out when it has its default.
     """
 
@@ -36,11 +39,14 @@ class Shape(_Record, frozen=True):
     name: str = ""
     items: tuple["Shape", ...] = ()
     values: tuple[Any, ...] = ()
+    members: dict[str, Any] = {}
+    length: int = 0
     limits: dict[str, Any] = {}
     number: int = 0
     in_oneof: bool = False
     has_default: bool = False
     default: Any = msgspec.UNSET
+    default_varies: bool = False
     omits_default: bool = False
 
 

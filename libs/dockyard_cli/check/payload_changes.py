@@ -25,8 +25,10 @@ class ChangeKind(Enum):
     REMOVED = auto()
     RENAMED = auto()
     RETYPED = auto()
+    MOVED = auto()
     NARROWED = auto()
     WIDENED = auto()
+    VARYING_DEFAULT = auto()
     DEFAULT_CHANGED = auto()
     OMITTED_DEFAULT_CHANGED = auto()
     # These matter in only one of protobuf's two forms, binary and JSON.
@@ -63,6 +65,7 @@ class _PayloadComparison:
             lost.remove(old_item)
             gained.remove(new_item)
             yield from _compare_values(old_item, new_item, path)
+            yield from _compare_members(old_item, new_item, path)
             yield from _compare_limits(old_item, new_item, path)
             yield from self._compare_contents(old_item, new_item, path)
         if lost or gained:
@@ -117,7 +120,10 @@ class _PayloadComparison:
             yield from _compare_defaults(shape, new[new_name], path)
             yield from _compare_protobuf_options(shape, new[new_name], path)
         for name in sorted(new.keys() - old.keys() - set(renamed.values())):
-            if new[name].has_default:
+            if new[name].default_varies:
+                text = f"the field {prefix}{name} was added, with a default that may differ each time old data is read"
+                yield PayloadChange(ChangeKind.VARYING_DEFAULT, text)
+            elif new[name].has_default:
                 yield PayloadChange(ChangeKind.HARMLESS, f"the field {prefix}{name} was added, with a default")
             else:
                 yield PayloadChange(ChangeKind.REQUIRED, f"the required field {prefix}{name} was added")
@@ -158,6 +164,18 @@ def _compare_values(old: Shape, new: Shape, path: str) -> Iterator[PayloadChange
             yield PayloadChange(kind, f"{subject} now also allows {_format_values(added)}")
 
 
+def _compare_members(old: Shape, new: Shape, path: str) -> Iterator[PayloadChange]:
+    """Report the names that now stand for another value or position. The name itself is not on the wire."""
+    noun = "position" if old.type == "object" else "value"
+    for name, before in sorted(old.members.items()):
+        if (after := new.members.get(name, before)) != before:
+            change = f"from {json.dumps(before)} to {json.dumps(after)}"
+            yield PayloadChange(ChangeKind.MOVED, f"the {noun} of {name} in {_subject(path)} changed {change}")
+    if old.length and new.length > old.length:
+        text = f"the named tuple in {_subject(path)} grew from {old.length} to {new.length} items"
+        yield PayloadChange(ChangeKind.RETYPED, f"{text}, which older replicas cannot read")
+
+
 def _compare_limits(old: Shape, new: Shape, path: str) -> Iterator[PayloadChange]:
     for name in sorted(old.limits.keys() | new.limits.keys()):
         before, after = old.limits.get(name), new.limits.get(name)
@@ -178,11 +196,11 @@ def _compare_defaults(old: Shape, new: Shape, path: str) -> Iterator[PayloadChan
         yield PayloadChange(ChangeKind.WIDENED, f"the field {path} is now left out when it has its default")
     elif new.has_default and not old.has_default:
         yield PayloadChange(ChangeKind.HARMLESS, f"the field {path} got a default")
-    elif old.default != new.default:
+    elif (old.default, old.default_varies) != (new.default, new.default_varies):
         kind = ChangeKind.DEFAULT_CHANGED
         if old.omits_default or new.omits_default:
             kind = ChangeKind.OMITTED_DEFAULT_CHANGED
-        elif msgspec.UNSET in (old.default, new.default):
+        elif msgspec.UNSET in (old.default, new.default) and (old.default_varies or not new.default_varies):
             kind = ChangeKind.HARMLESS
         before, after = (
             "a computed value" if shape.default is msgspec.UNSET else json.dumps(shape.default) for shape in (old, new)

@@ -6,12 +6,11 @@ msgspec does not tell a `datetime` from a `str`.
 
 import dataclasses
 import inspect
-import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
-from datetime import date, time
+from contextlib import contextmanager
 from decimal import Decimal
-from enum import Enum, Flag
+from enum import Enum
 from itertools import count
 from types import NoneType, UnionType
 from typing import (
@@ -35,12 +34,15 @@ import msgspec
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 from msgspec.structs import replace
-from pydantic import BaseModel, RootModel
+from pydantic import AliasGenerator, BaseModel, EncodedBytes, EncodedStr, RootModel
+from pydantic.dataclasses import is_pydantic_dataclass
 from pydantic.fields import FieldInfo
-from typing_extensions import is_typeddict
+from pydantic.types import UuidVersion
+from typing_extensions import ReadOnly, is_typeddict
 
 from dockyard.validation import StringConstraint
 from dockyard_cli.asyncapi.schemas import protobuf_type_name
+from dockyard_cli.check.constants import describe_default, to_json
 from dockyard_cli.check.contracts import Fields, Payload, Shape
 
 ANY = Shape("any")
@@ -48,13 +50,15 @@ ANY = Shape("any")
 LIMITS = ("ge", "gt", "le", "lt", "min_length", "max_length", "pattern", "multiple_of", "max_digits", "decimal_places")
 # A subclass of these types is written as its base. `bool` is a subclass of `int`, so it comes first.
 SCALARS = (bool, int, float, str, bytes, Decimal, UUID)
+# The options of a Pydantic model that change the names or types of fields.
+MODEL_OPTIONS = ("alias_generator", "ser_json_bytes", "val_json_bytes", "str_min_length", "str_max_length")
 
 TypeArguments = Mapping[Any, Any]
 
 
 def describe_type(payload_type: Any) -> Payload:
     """Describe a protobuf message, Pydantic model, dataclass or msgspec struct, or `NoneType`."""
-    walker = _TypeWalker()
+    walker = _TypeWalker(uses_pydantic=is_pydantic_dataclass(payload_type))
     root = walker.describe(payload_type, {})
     return Payload(root, walker.objects, "protobuf" if issubclass(payload_type, Message) else "json")
 
@@ -62,10 +66,22 @@ def describe_type(payload_type: Any) -> Payload:
 class _TypeWalker:
     """A converter from annotations to shapes. It describes each class once, so recursive types end."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, uses_pydantic: bool) -> None:
         self.objects: dict[str, Fields] = {}
         self._names: dict[object, str] = {}
         self._open_aliases: list[object] = []
+        # The Pydantic options that apply to the current class, or None if msgspec writes it.
+        self._options: dict[str, Any] | None = {} if uses_pydantic else None
+
+    @contextmanager
+    def _using_options_of(self, cls: Any) -> Iterator[None]:
+        """Apply a class's Pydantic options. A dataclass or `TypedDict` without any has those of the enclosing model."""
+        outer = self._options
+        if issubclass(cls, BaseModel) or (outer is not None and hasattr(cls, "__pydantic_config__")):
+            config = cls.model_config if issubclass(cls, BaseModel) else cls.__pydantic_config__
+            self._options = {name: config[name] for name in MODEL_OPTIONS if config.get(name) is not None}
+        yield
+        self._options = outer
 
     def _add_object(self, identity: object, name: str) -> str:
         """Reserve a key in `objects`. Classes with the same name get numbers, because their modules may change."""
@@ -79,7 +95,7 @@ class _TypeWalker:
         origin, arguments = get_origin(hint) or hint, get_args(hint)
         if origin is Annotated:
             return _with_limits(self.describe(arguments[0], variables), arguments[1:])
-        if origin in (Required, NotRequired, Final) and arguments:
+        if origin in (Required, NotRequired, ReadOnly, Final) and arguments:
             return self.describe(arguments[0], variables)
         if origin in (Union, UnionType):
             return _unite(self.describe(argument, variables) for argument in arguments)
@@ -103,21 +119,33 @@ class _TypeWalker:
         if cls in (Any, object):
             return ANY
         if issubclass(cls, Enum):
-            return Shape("int") if issubclass(cls, Flag) else _describe_values(cls)
+            return _describe_values(cls)
         if issubclass(cls, Message):
             return self._describe_message(cast(Descriptor, cls.DESCRIPTOR))
         if issubclass(cls, RootModel):
             root = _get_model_fields(cls)["root"]
-            return _with_limits(self._describe_alias(cls, root.annotation, ()), root.metadata)
+            with self._using_options_of(cls):
+                return _with_limits(self._describe_alias(cls, root.annotation, ()), root.metadata)
         if _has_fields(cls):
-            return self._describe_object(cls, items)
+            with self._using_options_of(cls):
+                return self._describe_object(cls, items)
         if scalar := next((scalar for scalar in SCALARS if issubclass(cls, scalar)), None):
-            return Shape(scalar.__name__)
+            return self._describe_scalar(scalar)
         if issubclass(cls, Mapping):
             return Shape("map", items=(*items, ANY, ANY)[:2])
         if issubclass(cls, Collection):
             return Shape("list", items=items or (ANY,), limits={"unique": True} if issubclass(cls, Set) else {})
         return Shape(cls.__name__, items=items)
+
+    def _describe_scalar(self, scalar: type) -> Shape:
+        if scalar is bytes and self._options is not None:
+            # msgspec has only base64, and with another alphabet than Pydantic's.
+            written, read = (self._options.get(name, "utf8") for name in ("ser_json_bytes", "val_json_bytes"))
+            return Shape(f"bytes (Pydantic's {written}{'' if read == written else f', read as {read}'})")
+        if scalar is str and self._options:
+            limits = {name: self._options.get(f"str_{name}") for name in ("max_length", "min_length")}
+            return Shape("str", limits={name: limit for name, limit in limits.items() if limit})
+        return Shape(scalar.__name__)
 
     def _describe_alias(self, alias: Any, value: Any, arguments: tuple[Shape, ...]) -> Shape:
         if alias in self._open_aliases:
@@ -128,7 +156,7 @@ class _TypeWalker:
         return shape
 
     def _describe_object(self, cls: Any, arguments: tuple[Shape, ...]) -> Shape:
-        identity = (cls, repr(arguments))
+        identity = (cls, repr(arguments), repr(self._options))
         if identity not in self._names:
             name = self._add_object(identity, re.sub(r"\[.*", "", cls.__name__))
             variables = dict(zip(getattr(cls, "__parameters__", ()), arguments, strict=False))
@@ -136,7 +164,9 @@ class _TypeWalker:
             open_aliases, self._open_aliases = self._open_aliases, []
             self.objects[name] = dict(sorted(self._describe_fields(cls, variables), key=lambda item: item[0]))
             self._open_aliases = open_aliases
-        return Shape("object", self._names[identity])
+        positions = _find_positions(cls)
+        length = len(positions) if issubclass(cls, tuple) else 0
+        return Shape("object", self._names[identity], members=positions, length=length)
 
     def _describe_fields(self, cls: Any, variables: TypeArguments) -> Iterator[tuple[str, Shape]]:
         if issubclass(cls, BaseModel):
@@ -149,14 +179,31 @@ class _TypeWalker:
             yield from self._describe_struct_fields(cls, hints, variables)
         elif dataclasses.is_dataclass(cls):
             for field in dataclasses.fields(cls):
-                yield field.name, self._describe_dataclass_field(field, hints[field.name], variables)
+                attribute: Any = field.default if isinstance(field.default, FieldInfo) else field
+                info = FieldInfo.from_annotated_attribute(hints[field.name], attribute)
+                yield self._get_written_name(field.name, info), self._describe_model_field(info, variables)
         elif is_typeddict(cls):
             for name, hint in hints.items():
-                yield name, replace(self.describe(hint, variables), has_default=name in cls.__optional_keys__)
+                qualifiers, bare_hint = _split_qualifiers(hint)
+                # `__optional_keys__` misses the qualifiers in annotations that are strings.
+                is_optional = NotRequired in qualifiers or (
+                    name in cls.__optional_keys__ and Required not in qualifiers
+                )
+                shape = replace(self.describe(hint, variables), has_default=is_optional)
+                yield self._get_written_name(name, FieldInfo.from_annotation(bare_hint)), shape
         else:  # A named tuple is written as an array.
             for position, parameter in enumerate(inspect.signature(cls).parameters.values()):
                 shape = self.describe(hints.get(parameter.name, Any), variables)
                 yield str(position), replace(shape, has_default=parameter.default is not parameter.empty)
+
+    def _get_written_name(self, name: str, info: FieldInfo) -> str:
+        """Return the key of a field of a dataclass or `TypedDict`. Only Pydantic applies aliases."""
+        if self._options is None:
+            return name
+        generator = self._options.get("alias_generator")
+        if isinstance(generator, AliasGenerator):
+            generator = generator.serialization_alias or generator.alias
+        return info.serialization_alias or (generator(name) if generator else name)
 
     def _find_inherited_variables(self, cls: Any, variables: TypeArguments) -> TypeArguments:
         """Return the type arguments of generic base classes, as in `class Rooms(Page[Room])`."""
@@ -170,18 +217,13 @@ class _TypeWalker:
 
     def _describe_model_field(self, info: FieldInfo, variables: TypeArguments) -> Shape:
         shape = _with_limits(self.describe(info.annotation, variables), info.metadata)
-        return shape if info.is_required() else _with_default(shape, info.default, info.default_factory)
+        return shape if info.is_required() else self._with_default(shape, info.default, info.default_factory)
 
-    def _describe_dataclass_field(self, field: dataclasses.Field[Any], hint: Any, variables: TypeArguments) -> Shape:
-        if isinstance(field.default, FieldInfo):
-            return self._describe_model_field(FieldInfo.from_annotated_attribute(hint, field.default), variables)
-        shape = self.describe(hint, variables)
-        factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
-        return (
-            _with_default(shape, field.default, factory)
-            if factory or field.default is not dataclasses.MISSING
-            else shape
-        )
+    def _with_default(self, shape: Shape, default: Any, factory: Any) -> Shape:
+        value, varies = describe_default(default, factory)
+        if isinstance(factory, type) and _has_fields(factory) and shape.type == "object":
+            varies = any(field.default_varies for field in self.objects[shape.name].values())
+        return replace(shape, has_default=True, default=value, default_varies=varies)
 
     def _describe_struct_fields(
         self, cls: type[msgspec.Struct], hints: Mapping[str, Any], variables: TypeArguments
@@ -193,7 +235,7 @@ class _TypeWalker:
             shape = self.describe(hints[field.name], variables)
             if not field.required:
                 factory = None if field.default_factory is msgspec.NODEFAULT else field.default_factory
-                shape = replace(_with_default(shape, field.default, factory), omits_default=config.omit_defaults)
+                shape = replace(self._with_default(shape, field.default, factory), omits_default=config.omit_defaults)
             yield str(position) if config.array_like else field.encode_name, shape
 
     def _describe_message(self, message: Descriptor) -> Shape:
@@ -229,6 +271,24 @@ def _has_fields(cls: type) -> bool:
     return is_model or is_named_tuple or is_typeddict(cls)
 
 
+def _find_positions(cls: Any) -> dict[str, int]:
+    """Return the position of each field, if the class is written as an array."""
+    if issubclass(cls, tuple):
+        return {name: position for position, name in enumerate(inspect.signature(cls).parameters)}
+    if issubclass(cls, msgspec.Struct) and cls.__struct_config__.array_like:
+        return {name: position for position, name in enumerate(cls.__struct_fields__)}
+    return {}
+
+
+def _split_qualifiers(hint: Any) -> tuple[list[Any], Any]:
+    """Return the qualifiers of a `TypedDict` key, such as `NotRequired`, and its annotation without them."""
+    origin, arguments = get_origin(hint), get_args(hint)
+    if origin not in (Required, NotRequired, ReadOnly, Annotated):
+        return [], hint
+    qualifiers, inner = _split_qualifiers(arguments[0])
+    return (qualifiers, Annotated[inner, *arguments[1:]]) if origin is Annotated else ([origin, *qualifiers], inner)
+
+
 def _get_model_fields(model: type[BaseModel]) -> Mapping[str, FieldInfo]:
     # The fields of a model that refers to a later class stay unresolved until it is first used on its own.
     model.model_rebuild(raise_errors=False)
@@ -236,10 +296,13 @@ def _get_model_fields(model: type[BaseModel]) -> Mapping[str, FieldInfo]:
 
 
 def _describe_values(values: Iterable[Any]) -> Shape:
-    plain = [value.value if isinstance(value, Enum) else value for value in values]
-    return _unite(
-        Shape("null") if value is None else Shape(type(value).__name__, values=(_to_json(value),)) for value in plain
-    )
+    return _unite(map(_describe_value, values))
+
+
+def _describe_value(value: Any) -> Shape:
+    if isinstance(value, Enum):
+        return replace(_describe_value(value.value), members={value.name: to_json(value)})
+    return Shape("null") if value is None else Shape(type(value).__name__, values=(to_json(value),))
 
 
 def _unite(shapes: Iterable[Shape]) -> Shape:
@@ -248,12 +311,16 @@ def _unite(shapes: Iterable[Shape]) -> Shape:
     united = {repr(shape): shape for shape in alternatives if not shape.values}
     for kind in {shape.type for shape in alternatives if shape.values}:
         values = {repr(value): value for shape in alternatives if shape.type == kind for value in shape.values}
-        united[kind] = Shape(kind, values=tuple(values[key] for key in sorted(values)))
+        members = {name: value for shape in alternatives if shape.type == kind for name, value in shape.members.items()}
+        united[kind] = Shape(kind, values=tuple(values[key] for key in sorted(values)), members=members)
     items = tuple(sorted(united.values(), key=lambda shape: (shape.type == "null", repr(shape))))
     return items[0] if len(items) == 1 else Shape("union", items=items)
 
 
 def _with_limits(shape: Shape, metadata: Iterable[Any]) -> Shape:
+    for item in metadata:
+        if isinstance(item, EncodedBytes | EncodedStr) and shape.type.startswith(("bytes", "str")):
+            shape = replace(shape, type=f"{shape.type} ({item.encoder.get_json_format()})")
     limits = dict(_read_limits(metadata))
     if not limits or shape.type == "null":
         return shape
@@ -272,45 +339,9 @@ def _read_limits(metadata: Iterable[Any]) -> Iterator[tuple[str, Any]]:
             yield from _read_limits(item.metadata)
         if isinstance(item, StringConstraint) and not item.allows_empty:
             yield "min_length", 1
+        if isinstance(item, UuidVersion):
+            yield "uuid_version", item.uuid_version
         for name in LIMITS:
             value = getattr(item, name, None)
             if value is not None and (name, value) != ("min_length", 0):
-                yield name, float(value) if isinstance(value, Decimal) else _to_json(value)
-
-
-def _with_default(shape: Shape, default: Any, factory: Any) -> Shape:
-    """Mark a field as optional. Its default is left out if it may differ between imports, as `datetime.now()` does."""
-    if factory in (list, dict, set, frozenset, tuple):
-        default = factory()
-    elif factory is not None or isinstance(default, date | time | UUID):
-        default = msgspec.UNSET
-    return replace(shape, has_default=True, default=_to_json(default))
-
-
-def _to_json(value: Any) -> Any:
-    """Convert a constant to JSON values, or return `UNSET` if it is an object. Sets are sorted."""
-    match value:
-        case Enum():
-            return _to_json(value.value)
-        case re.Pattern():
-            return value.pattern
-        case float() if not math.isfinite(value):
-            return str(value)
-        case None | bool() | int() | float() | str():
-            return msgspec.to_builtins(value, enc_hook=str)
-        case Mapping() | Set() | list() | tuple():
-            return _collection_to_json(value)
-    try:
-        scalar = msgspec.to_builtins(value)
-    except TypeError:
-        return msgspec.UNSET
-    return scalar if isinstance(scalar, str) else msgspec.UNSET
-
-
-def _collection_to_json(value: Collection[Any]) -> Any:
-    items = [_to_json(item) for item in (value.values() if isinstance(value, Mapping) else value)]
-    if msgspec.UNSET in items:
-        return msgspec.UNSET
-    if isinstance(value, Mapping):
-        return {str(_to_json(key)): item for key, item in zip(value, items, strict=True)}
-    return sorted(items, key=repr) if isinstance(value, Set) else items
+                yield name, float(value) if isinstance(value, Decimal) else to_json(value)

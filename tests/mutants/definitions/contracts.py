@@ -6,8 +6,8 @@ MUTANTS = (
     Mutant(
         "a new required field passes the check",
         "libs/dockyard_cli/check/payload_changes.py",
-        "if new[name].has_default:",
-        "if True:",
+        "elif new[name].has_default:",
+        "elif True:",
         ("tests/unit/cli/test_check_payloads.py::test_changes_to_fields",),
     ),
     Mutant(
@@ -16,5 +16,12 @@ MUTANTS = (
         "yield CheckFinding(subject, difference, remedy)",
         "yield CheckFinding(subject, difference)",
         ("tests/unit/cli/test_check_contracts.py::test_changed_steps_need_a_new_version",),
+    ),
+    Mutant(
+        "reordered enum members pass the check",
+        "libs/dockyard_cli/check/payload_changes.py",
+        "if (after := new.members.get(name, before)) != before:",
+        "if (after := before) != before:",
+        ("tests/unit/cli/test_check_payloads.py::test_changes_to_fields",),
     ),
 )

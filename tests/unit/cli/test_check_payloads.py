@@ -33,6 +33,7 @@ LIBRARIES = {
     "dataclass": ("@dataclass(kw_only=True)\nclass {}:", "msgspec.Meta"),
     "msgspec": ("class {}(msgspec.Struct, kw_only=True):", "msgspec.Meta"),
 }
+FUTURE = "from __future__ import annotations\n"
 Describe = Callable[[str], Payload]
 
 
@@ -44,7 +45,8 @@ def describe(monkeypatch: pytest.MonkeyPatch) -> Describe:
     def run(source: str) -> Payload:
         module = ModuleType(f"payloads_{next(numbers)}")
         monkeypatch.setitem(sys.modules, module.__name__, module)
-        exec(IMPORTS + source, vars(module))  # noqa: S102
+        header = FUTURE if FUTURE in source else ""
+        exec(header + IMPORTS + source.replace(FUTURE, ""), vars(module))  # noqa: S102
         # The accepted side of a comparison always comes from a file.
         return msgspec.json.decode(msgspec.json.encode(describe_type(module.Root)), type=Payload)
 
@@ -75,6 +77,13 @@ def find_kinds(old: Payload, new: Payload) -> list[str]:
         ("a: datetime = datetime.now(); b: UUID = uuid4()", "a: datetime = datetime.now(); b: UUID = uuid4()", []),
         ("a: int", "a: int; b: str = ''", ["harmless"]),
         ("a: int", "a: int = 1", ["harmless"]),
+        ("a: int", "a: int; b: UUID = uuid4()", ["varying_default"]),
+        ("a: enum.Enum('E', 'X Y')", "a: enum.Enum('E', 'X Z')", []),
+        ("a: enum.Enum('E', 'X Y')", "a: enum.Enum('E', 'X Y Z')", ["widened"]),
+        ("a: enum.Enum('E', 'X Y')", "a: enum.Enum('E', 'W X Y')", ["widened", "moved", "moved"]),
+        ("a: enum.Enum('E', 'X Y') | None", "a: enum.Enum('E', 'Y X') | None", ["moved", "moved"]),
+        ("a: enum.Flag('F', 'X Y')", "a: enum.Flag('F', 'X Y Z')", ["widened"]),
+        ("a: enum.Flag('F', 'X Y')", "a: enum.Flag('F', 'Y X')", ["moved", "moved"]),
         ("a: int", "a: int; b: str", ["required"]),
         ("a: int", "a: int; b: str | None", ["required"]),
         ("a: int = 1", "a: int", ["required"]),
@@ -135,6 +144,8 @@ def test_members_of_a_union_are_matched_by_their_tags(describe: Describe) -> Non
 
 MODEL, STRUCT = "class Root(BaseModel):\n    ", "class Root(msgspec.Struct, {}):\n    "
 PAGE = "@dataclass\nclass Page(Generic[T]):\n    items: list[T]\n"
+NAMED_TUPLE = "class A(NamedTuple):\n    $\n" + MODEL + "a: A"
+CONFIGURED = "class Root(BaseModel, $):\n    b: A"
 COMPUTED = "a: int\n    @pydantic.computed_field\n    def b(self) -> int: ..."
 
 
@@ -162,12 +173,33 @@ COMPUTED = "a: int\n    @pydantic.computed_field\n    def b(self) -> int: ..."
         (PAGE + "@dataclass\nclass Root(Page[$]): ...", "int", "str", ["retyped"]),
         ("A = TypeAliasType('A', list[$])\n" + MODEL + "a: A", "int", "str", ["retyped"]),
         ("class A(TypedDict):\n    a: $\n" + MODEL + "a: A", "NotRequired[int]", "int", ["required"]),
-        ("class A(NamedTuple):\n    $\n" + MODEL + "a: A", "a: int; b: str", "b: str; a: int", ["retyped"] * 2),
+        (FUTURE + "class A(TypedDict):\n    a: int$\n" + MODEL + "a: A", "", "; b: NotRequired[int]", ["harmless"]),
+        (
+            FUTURE + "class A(TypedDict, total=False):\n    a: $\n" + MODEL + "a: A",
+            "int",
+            "Required[int]",
+            ["required"],
+        ),
+        (NAMED_TUPLE, "a: int; b: int", "b: int; a: int", ["moved"] * 2),
+        (NAMED_TUPLE, "a: int; b: int", "a: int; c: int", []),
+        (NAMED_TUPLE, "a: int", "a: int; b: int = 0", ["retyped", "harmless"]),
+        (MODEL + "a: $", "UUID", "pydantic.UUID4", ["narrowed"]),
+        (MODEL + "a: $", "pydantic.Base64Bytes", "bytes", ["retyped"]),
+        (MODEL + "a: bytes; model_config = {$}", "", "'ser_json_bytes': 'base64'", ["retyped"]),
+        (MODEL + "a: bytes; model_config = {$}", "", "'val_json_bytes': 'base64'", ["retyped"]),
+        (MODEL + "a: list[str]; model_config = {$}", "", "'str_max_length': 5", ["narrowed"]),
+        ("$\n    a: bytes", "@dataclass\nclass Root:", "class Root(BaseModel):", ["retyped"]),
+        ("$\nclass Root:\n    a: bytes", "@dataclass", "@pydantic.dataclasses.dataclass", ["retyped"]),
+        ("@dataclass\nclass A:\n    a: int\n" + CONFIGURED, "", "alias_generator=str.upper", ["renamed"] * 2),
+        ("class A(TypedDict):\n    a: int\n" + CONFIGURED, "", "alias_generator=str.upper", ["renamed"] * 2),
+        ("class A(BaseModel):\n    a: int\n" + CONFIGURED, "", "alias_generator=str.upper", ["renamed"]),
+        ("@pydantic.dataclasses.dataclass\nclass Root:\n    $", "a: int = 0", "b: int = Field(0, alias='a')", []),
         ("class A(BaseModel):\n    a: $\n@dataclass\nclass Root:\n    a: A", "int", "str", ["retyped"]),
         ("@pydantic.dataclasses.dataclass\nclass Root:\n    a: int = Field($)", "1", "", ["required"]),
         (STRUCT.format("$") + "a_b: int", "rename=None", "rename='camel'", ["renamed"]),
         (STRUCT.format("tag=$") + "a: int", "'x'", "'y'", ["narrowed", "widened"]),
-        (STRUCT.format("array_like=True") + "$", "a: int; b: str", "b: str; a: int", ["retyped"] * 2),
+        (STRUCT.format("array_like=True") + "$", "a: int; b: int", "b: int; a: int", ["moved"] * 2),
+        (STRUCT.format("array_like=True") + "$", "a: int", "a: int; b: int = 0", ["harmless"]),
         (STRUCT.format("omit_defaults=True") + "a: int = $", "1", "2", ["omitted_default_changed"]),
         (STRUCT.format("omit_defaults=True") + "a: int$", "", " = 2", ["widened"]),
         (STRUCT.format("") + "a: int$", "", "; b: int | msgspec.UnsetType = msgspec.UNSET", ["harmless"]),
@@ -175,6 +207,37 @@ COMPUTED = "a: int\n    @pydantic.computed_field\n    def b(self) -> int: ..."
 )
 def test_features_of_each_library(describe: Describe, template: str, old: str, new: str, kinds: list[str]) -> None:
     assert find_kinds(describe(template.replace("$", old)), describe(template.replace("$", new))) == kinds
+
+
+@pytest.mark.parametrize(
+    ("library", "field"), [("pydantic", "Field"), ("dataclass", "dataclasses.field"), ("msgspec", "msgspec.field")]
+)
+@pytest.mark.parametrize(
+    ("hint", "factory", "varies"),
+    [
+        ("UUID", "uuid4", True),
+        ("date", "date.today", True),
+        ("str", "lambda: uuid4().hex", True),
+        ("Stamp", "Stamp", True),
+        ("Options", "Options", False),
+        ("list[str]", "list", False),
+        ("list[str]", "lambda: ['new']", False),
+    ],
+)
+def test_an_added_field_needs_a_constant_default(
+    describe: Describe, library: str, field: str, hint: str, factory: str, varies: bool
+) -> None:
+    classes = {"Stamp": f"id: UUID = {field}(default_factory=uuid4)", "Options": "size: int = 1"}
+    new = describe(declare(library, **classes, Root=f"a: int; b: {hint} = {field}(default_factory={factory})"))
+    (change,) = find_payload_changes(describe(declare(library, Root="a: int")), new)
+
+    for remedies in (compatibility.STORED_EVENT_REMEDIES, compatibility.SAGA_REMEDIES, compatibility.RESULT_REMEDIES):
+        assert ("constant default" in remedies.get(change.kind, "")) == varies
+
+
+def test_a_constant_default_of_a_stored_event_cannot_become_a_computed_one(describe: Describe) -> None:
+    old, new = (describe(f"{MODEL}a: UUID | None = {value}") for value in ("None", "Field(default_factory=uuid4)"))
+    assert find_kinds(old, new) == ["default_changed"]
 
 
 def describe_message(*fields: str, enum_values: int = 2) -> Payload:
@@ -206,7 +269,7 @@ def describe_message(*fields: str, enum_values: int = 2) -> Payload:
         (["a 1 int32", "b 3 int32"], {}, True, False),
         (["a 2 int32", "b 1 int32"], {}, True, False),
         (["a 1 int32", "c 2 int32"], {}, False, True),
-        (["a 1 int32", "b 2 int32"], {"enum_values": 3}, False, True),
+        (["a 1 int32", "b 2 int32"], {"enum_values": 3}, True, True),
     ],
 )
 def test_protobuf_is_sent_by_number_and_logged_by_name(
