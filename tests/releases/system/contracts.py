@@ -1,4 +1,4 @@
-"""What the sales and wallets services share. A test derives the next release from these files."""
+"""The contracts of the sales and wallets services. A test derives the next release from these files."""
 
 from pydantic import BaseModel, ConfigDict
 
