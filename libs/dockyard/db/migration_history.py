@@ -52,13 +52,11 @@ class CommittedPart:
     """The part of a migration that its failed runs have committed, which only an `autocommit_block` makes possible.
 
     Attributes:
-        statements: The digests of the statements that the next run skips.
-        index_build: The digest of the last `CREATE INDEX CONCURRENTLY` that was started.
-        has_changed_data: True if rows were changed by a statement that cannot be skipped.
+        statements: The digests of the schema changes, and of each `CREATE INDEX CONCURRENTLY` that was started.
+        has_changed_data: True if a statement may have changed rows.
     """
 
-    statements: list[str] = field(default_factory=list)
-    index_build: str = ""
+    statements: set[str] = field(default_factory=set)
     has_changed_data: bool = False
 
 

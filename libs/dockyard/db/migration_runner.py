@@ -11,7 +11,6 @@ from alembic import command
 from alembic.runtime.migration import MigrationInfo
 from alembic.script import Script
 from sqlalchemy import Connection, event, text
-from sqlalchemy.engine.interfaces import DBAPICursor
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from dockyard.db.errors import DEADLOCK, LOCK_TIMEOUT, sqlstate
@@ -167,14 +166,14 @@ class Upgrade:
         self, connection: Connection, _cursor: object, statement: str, parameters: Any, context: Any, _many: bool
     ) -> tuple[str, Any]:
         if UNOBSERVED not in context.execution_options:
-            statement = self._get_journal().before_statement(connection, statement, parameters)
+            statement = self._get_journal().before_statement(connection, statement)
         return statement, parameters
 
     def _after_statement(
-        self, connection: Connection, cursor: DBAPICursor, statement: str, parameters: Any, context: Any, _many: bool
+        self, connection: Connection, _cursor: object, statement: str, _parameters: Any, context: Any, _many: bool
     ) -> None:
         if UNOBSERVED not in context.execution_options:
-            self._get_journal().after_statement(connection, statement, parameters, bool(cursor.description))
+            self._get_journal().after_statement(connection, statement)
 
     def _before_commit(self, _connection: Connection) -> None:
         if self._journal:
@@ -188,13 +187,13 @@ class Upgrade:
         """Open the journal of the next migration, at its first statement."""
         script = self._script = self._pending.pop(0)
         part = self._record.unfinished.setdefault(script.revision, CommittedPart())
-        is_repeatable = getattr(script.module, "is_repeatable", False)
-        if part.has_changed_data and not is_repeatable:
+        if part.has_changed_data and not getattr(script.module, "is_repeatable", False):
             raise StartupError(
-                f"migration {Path(script.path).name} committed changes to rows of database {self._database} and then"
-                " failed: make those changes safe to repeat, set `is_repeatable = True` in the file, and migrate again"
+                f"migration {Path(script.path).name} committed changes to the data of database {self._database} and"
+                " then failed, and another run would repeat them: make those changes safe to repeat,"
+                " set `is_repeatable = True` in the file, and migrate again"
             )
-        return MigrationJournal(part, is_repeatable, self._save_record)
+        return MigrationJournal(part, self._save_record)
 
     def _finish_migration(self, step: MigrationInfo, **_: object) -> None:
         """Record a migration in its last transaction, and undo its `SET` statements for the next one."""
@@ -219,12 +218,14 @@ class Upgrade:
 
     def _explain(self, error: DBAPIError) -> StartupError:
         state, reason = sqlstate(error), " ".join(str(error.driver_exception).split())
-        if state in (LOCK_TIMEOUT, DEADLOCK):
-            return TableLockedError(reason)
+        has_committed = self._journal and self._journal.has_committed
+        note = "; part of the migration stays committed" if has_committed else ""
         if state == _RAISED:
-            return SchemaMismatchError(f"database {self._database} cannot be migrated: {reason}")
+            return SchemaMismatchError(f"database {self._database} cannot be migrated: {reason}{note}")
         name = Path(self._script.path).name
-        failed = f"{self._history.owner} migration {name} failed in database {self._database} ({reason})"
+        failed = f"{self._history.owner} migration {name} failed in database {self._database} ({reason}){note}"
+        if state in (LOCK_TIMEOUT, DEADLOCK):
+            return TableLockedError(failed)
         if state == _DUPLICATE_TABLE:
             return SchemaMismatchError(f"{failed}: rename that table or index, or use an empty database")
         remedy = _REMEDIES.get(state, "correct the cause")

@@ -10,7 +10,7 @@ the oldest revision whose code still works. See docs/migrations.md.
 
 import re
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -198,13 +198,16 @@ async def _upgrade(connection: AsyncConnection, histories: list[History], databa
         for history in histories:
             Upgrade(connection, history, database, lock_timeout_ms).run(commit=commit)
 
+    failure = ""
     for lock_timeout_ms in LOCK_TIMEOUTS_MS:
-        with suppress(TableLockedError):
+        try:
             return await connection.run_sync(attempt, lock_timeout_ms)
+        except TableLockedError as error:
+            failure = str(error)
         await connection.rollback()
         log.info("migration timed out waiting for a table lock; retrying", extra={"database": database})
         await SystemClock().sleep(LOCK_RETRY_DELAY_SECONDS)
-    raise StartupError(await _describe_blockers(connection))
+    raise StartupError(f"{failure}; {await _describe_blockers(connection)}")
 
 
 async def _run_on_upgraded_schema(url: str, directory: Path | None, work: Callable[[Connection], T]) -> T:

@@ -22,6 +22,7 @@ from tests.waiting import until
 BLOCK = "with op.get_context().autocommit_block():"
 BUILD_INDEX = "    op.create_index('by_id', 'lamps', ['id'], unique=True, postgresql_concurrently=True)"
 ADD_COLUMN = "op.execute('ALTER TABLE lamps ADD watts int')"
+FAIL = "op.execute('SELECT 1 / 0')"
 INDEXES = "SELECT array_agg(indisvalid) FROM pg_index WHERE indrelid = 'lamps'::regclass"
 MIGRATORS = "FROM pg_stat_activity WHERE application_name = 'dockyard-migrate' AND datname = current_database()"
 WAITING_MIGRATOR = f"SELECT pid {MIGRATORS} AND wait_event_type = 'Lock'"
@@ -152,23 +153,82 @@ async def test_timeouts_of_the_role_and_of_an_earlier_migration_do_not_apply(lam
     assert [row[0] for row in await lamps.sql.fetch("SELECT s FROM seen")] == ["0020ms", "000", "0020ms"]
 
 
-async def test_a_failed_index_build_is_resumed(lamps: Lamps) -> None:
-    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5), (1, 6)")
-    to_cents = "op.execute('UPDATE lamps SET price = price * 100')"
-    by_price = "    op.execute('CREATE INDEX CONCURRENTLY ON lamps (price)')"
-    lamps.write("v2", "v1", ADD_COLUMN, to_cents, BLOCK, by_price, BUILD_INDEX)
+async def test_a_failed_index_build_is_resumed(lamps: Lamps, caplog: pytest.LogCaptureFixture) -> None:
+    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5), (1, 6); CREATE INDEX old ON lamps (id)")
+    by_price = "    op.execute('CREATE INDEX CONCURRENTLY by_price ON lamps (price)')"
+    drop_old = "    op.drop_index('old', postgresql_concurrently=True)"
+    reflect = "sa.inspect(op.get_bind()).get_columns('lamps')"
+    lamps.write("v2", "v1", reflect, ADD_COLUMN, BLOCK, by_price, drop_old, BUILD_INDEX)
     for _ in range(2):
-        with pytest.raises(StartupError, match="could not create unique index"):
+        with pytest.raises(StartupError, match=r"could not create unique .* part of the migration stays committed"):
             await lamps.migrate()
-    await lamps.sql.execute("DELETE FROM lamps WHERE price = 600")
+    await lamps.sql.execute("DELETE FROM lamps WHERE price = 6")
+    caplog.clear()
 
     await lamps.migrate()
 
     assert await lamps.sql.fetchval(INDEXES) == [True, True]
+    assert caplog.text.count("already in effect") == 3
+
+
+async def test_schema_changes_that_were_undone_by_hand_are_made_again(lamps: Lamps) -> None:
+    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5), (1, 6)")
+    lamps.write("v2", "v1", ADD_COLUMN, BLOCK, BUILD_INDEX)
+    with pytest.raises(StartupError, match="could not create unique index"):
+        await lamps.migrate()
+    await lamps.sql.execute("DROP INDEX by_id; ALTER TABLE lamps DROP watts; DELETE FROM lamps WHERE price = 6")
+
+    await lamps.migrate()
+
+    await lamps.sql.execute("SELECT watts FROM lamps")
+    assert await lamps.sql.fetchval(INDEXES) == [True]
+
+
+@pytest.mark.parametrize(
+    ("change", "by_hand", "error"),
+    [
+        ("ALTER TABLE t ADD a int, ADD b int", "ALTER TABLE t DROP b", "already exists"),
+        ("ALTER TABLE t ADD a int", "DROP TABLE t", "does not exist"),
+    ],
+)
+async def test_an_error_that_does_not_prove_a_change_is_not_tolerated(
+    change: str, by_hand: str, error: str, lamps: Lamps
+) -> None:
+    lamps.write("v2", "v1", f"op.execute({change!r})", BLOCK, f"    {FAIL}")
+    with pytest.raises(StartupError, match="division by zero"):
+        await lamps.migrate()
+    await lamps.sql.execute(by_hand)
+
+    with pytest.raises(StartupError, match=error):
+        await lamps.migrate()
+
+
+@pytest.mark.parametrize(
+    ("change", "commit"),
+    [
+        ("update lamps set price=price*100", f"{BLOCK} pass"),
+        ("update lamps set price=price*100", "op.execute('COMMIT')"),
+        ("alter table lamps alter price type bigint using price*100", f"{BLOCK} pass"),
+        ("select to_cents()", f"{BLOCK} pass"),
+    ],
+)
+async def test_a_committed_data_change_is_not_repeated_after_an_edit(change: str, commit: str, lamps: Lamps) -> None:
+    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5)")
+    await lamps.sql.execute(
+        "CREATE FUNCTION to_cents() RETURNS void AS 'UPDATE lamps SET price = price * 100' LANGUAGE sql"
+    )
+    lamps.write("v2", "v1", f"op.execute({change!r})", commit, FAIL)
+    with pytest.raises(StartupError, match="part of the migration stays committed"):
+        await lamps.migrate()
+
+    lamps.write("v2", "v1", f"op.execute({change.upper()!r})", commit)
+    with pytest.raises(StartupError, match="another run would repeat them"):
+        await lamps.migrate()
+
     assert await lamps.sql.fetchval("SELECT price FROM lamps") == 500
 
 
-async def test_data_changes_that_cannot_be_skipped_are_repeated_only_on_request(lamps: Lamps) -> None:
+async def test_data_changes_are_repeated_only_on_request(lamps: Lamps) -> None:
     insert = "op.get_bind().execute(sa.text('INSERT INTO lamps VALUES (:id)'), {'id': 1})"
     lamps.write("v2", "v1", insert, BLOCK, "    op.execute('SELECT 1 / 0')")
     with pytest.raises(StartupError, match="division by zero"):

@@ -19,4 +19,18 @@ MUTANTS = (
         "if index:",
         (f"{LIVE}::test_an_index_build_whose_connection_is_lost_is_resumed",),
     ),
+    Mutant(
+        "a schema change is skipped because the journal has it",
+        "libs/dockyard/db/migration_journal.py",
+        "            _repeat(connection, statement)\n",
+        "",
+        (f"{LIVE}::test_schema_changes_that_were_undone_by_hand_are_made_again",),
+    ),
+    Mutant(
+        "a committed data change is repeated",
+        "libs/dockyard/db/migration_runner.py",
+        "if part.has_changed_data and not",
+        "if False and not",
+        (f"{LIVE}::test_a_committed_data_change_is_not_repeated_after_an_edit",),
+    ),
 )
