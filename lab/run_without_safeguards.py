@@ -13,7 +13,6 @@ from typing import Any
 
 from dockyard.execution.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
 from dockyard.execution.postgres_barrier import PostgresBarrier
-from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import Inbox
 from dockyard.participant.safeguard_factories import SafeguardFactories
 from dockyard.participant.termination import AbortSagas, TransactionOutcome
@@ -40,10 +39,11 @@ class NullInbox(Inbox):
     async def has_offsets(self, expected: Mapping[str, int]) -> bool:
         return True
 
-    async def claim(
-        self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int], lock_timeout_ms: int
-    ) -> None:
-        await self.advance_offsets({delivery.stream: delivery.number for delivery in deliveries})
+    async def advance(self, offsets: Mapping[str, int], expected: Mapping[str, int], lock_timeout_ms: int) -> bool:
+        stored = await self._select_offsets(list(offsets))
+        later = {stream: offsets[stream] for stream, number in stored.items() if number < offsets[stream]}
+        await super().advance(later, stored, lock_timeout_ms)
+        return True
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
         return True

@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from functools import cache
+from functools import cache, lru_cache
 from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -13,6 +13,7 @@ import pydantic.dataclasses
 from google.protobuf.message import Message
 from pydantic.fields import FieldInfo
 
+CLASSES_MAX = 1000
 SECRET_TYPES = (pydantic.Secret, pydantic.SecretStr, pydantic.SecretBytes)
 EXPIRING_TYPES = (pydantic.FutureDate, pydantic.FutureDatetime)
 
@@ -40,8 +41,11 @@ def pydantic_fields(cls: Any) -> Mapping[str, FieldInfo]:
 
 def is_model(cls: Any) -> bool:
     """Return whether `cls` is a Pydantic model, a dataclass or a msgspec struct."""
-    if not isinstance(cls, type):
-        return False
+    return isinstance(cls, type) and _is_model_class(cls)
+
+
+@lru_cache(maxsize=CLASSES_MAX)
+def _is_model_class(cls: type) -> bool:
     return issubclass(cls, pydantic.BaseModel | msgspec.Struct) or dataclasses.is_dataclass(cls)
 
 

@@ -34,8 +34,8 @@ class _MismatchError(InvalidRequestError):
 class Codec(Generic[T]):
     """A converter between values of one type and their bytes or JSON forms.
 
-    Protobuf messages use their binary encoding, and all other types use JSON. Each value is decoded again as soon as it
-    is encoded, and refused if it has changed. Decoding ignores the fields that only another release knows.
+    Protobuf messages use their binary encoding, and all other types use JSON. JSON is decoded again as soon as it is
+    encoded, and refused if the value has changed. Decoding ignores the fields that only another release knows.
 
     Args:
         payload_type: A protobuf message, Pydantic model, dataclass or msgspec struct, or None for an empty payload.
@@ -66,7 +66,7 @@ class Codec(Generic[T]):
         self.check_type(value)
         with self._refusing():
             data = self._dump(value)
-            changed = find_change(value, self.decode(data))
+            changed = "" if self._is_protobuf else find_change(value, self.decode(data))
         if changed:
             raise TypeError(f"{self.name} cannot be sent or stored: {self.name}{changed}")
         return data
@@ -109,6 +109,12 @@ class Codec(Generic[T]):
         with self._reporting_invalid_data():
             value: T = json_format.ParseDict(_known_fields(data, self.type.DESCRIPTOR), self.type())
         return value
+
+    def contains_nul(self, data: bytes) -> bool:
+        """Return whether a string in the result of `encode` has the character U+0000, which PostgreSQL cannot store."""
+        if self._is_protobuf:
+            return b"\0" in data and contains_nul(self.to_json(self.decode(data)))
+        return _has_escaped_nul(data)
 
     def check_type(self, value: T) -> None:
         """Raise `TypeError` if a value has another type."""
@@ -192,11 +198,10 @@ def find_change(sent: Any, received: Any, *, exact: bool = False) -> str:
     is_same_type = type(sent) is type(received)
     if is_same_type and type(sent) in PLAIN_TYPES and sent == received:
         return ""
-    before, after = _parts(sent), _parts(received)
-    is_related = type(before) is type(after) and not is_model(type(sent)) and (before is not None or sent == received)
-    if not is_same_type and (exact or not (is_related or _is_same_model(sent, received))):
+    if not is_same_type and (exact or not _is_related(sent, received)):
         remedy = "give the field a type that JSON can tell apart, and use no subclass, infinity or NaN"
         return f" is {type(sent).__name__}, but would arrive as {type(received).__name__}; {remedy}"
+    before, after = _parts(sent), _parts(received)
     if before is None or after is None:
         return "" if _is_equal(sent, received) else " would arrive with another value; check its validators"
     if before.keys() != after.keys():
@@ -210,15 +215,17 @@ def find_change(sent: Any, received: Any, *, exact: bool = False) -> str:
 def _parts(value: Any) -> Mapping[Any, Any] | None:
     if isinstance(value, list | tuple):
         return dict(enumerate(value))
-    if isinstance(value, Mapping):
-        return dict(value)
-    return field_values(value) if is_model(type(value)) else None
+    if is_model(type(value)):
+        return field_values(value)
+    return dict(value) if isinstance(value, Mapping) else None
 
 
-def _is_same_model(sent: Any, received: Any) -> bool:
-    """Return whether a generic Pydantic model has only received its type arguments."""
-    metadata = getattr(received, "__pydantic_generic_metadata__", {})
-    return metadata.get("origin") is type(sent)
+def _is_related(sent: Any, received: Any) -> bool:
+    """Return whether a value of another type may stand for the one that was sent."""
+    if is_model(type(sent)):  # A generic Pydantic model may have received its type arguments.
+        return getattr(received, "__pydantic_generic_metadata__", {}).get("origin") is type(sent)
+    before, after = _parts(sent), _parts(received)
+    return type(before) is type(after) and (before is not None or sent == received)
 
 
 def _is_equal(sent: Any, received: Any) -> bool:
@@ -262,4 +269,8 @@ def to_safe_text(value: object, length_max: int = ERROR_TEXT_LENGTH_MAX) -> str:
 
 def contains_nul(value: Any) -> bool:
     """Return whether a string in a JSON value has the character U+0000, which PostgreSQL cannot store."""
-    return rb"\u0000" in msgspec.json.encode(value).replace(rb"\\", b"")
+    return _has_escaped_nul(msgspec.json.encode(value))
+
+
+def _has_escaped_nul(json: bytes) -> bool:
+    return rb"\u0000" in json.replace(rb"\\", b"")

@@ -1,10 +1,19 @@
-"""Tests that a stock deduction or a charge scans no whole table or index, even if planned on small tables."""
+"""Tests that statements that were first planned on empty tables still use indexes when the tables are large."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 
 import asyncpg
-import pytest
 
+from dockyard.db.database import Database
+from dockyard.saga.log import LogAppendRequest, LogRecord, SagaInstance
+from dockyard.saga.log_entries import Ended
+from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import confirm, deduct, serve_inventory
+from tests.integration.order.harness import open_orders
 from tests.integration.payment.api_harness import serve_payment
 from tests.integration.payment.test_api import build_command, execute_batch
 from tests.integration.psp.api_harness import serve_psp
@@ -12,66 +21,127 @@ from tests.participant_commands import CONFIRM, RESERVE
 from tests.shop_system import migrations_of
 from tests.waiting import until
 
-# Each pooled connection prepares each statement once. With this many orders, some reuse only cached plans.
-ORDERS = 12
+# By default, PostgreSQL may keep a statement's plan from its sixth execution on.
+CALLS_BEFORE_GROWTH = 8
+ROW_COUNT = 5_000
 COUNT_OTHER_SESSIONS = (
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
 )
-SELECT_FULL_SCANS = """
-    SELECT relname FROM pg_stat_user_tables WHERE seq_scan >= $1
-     UNION ALL SELECT indexrelname FROM pg_stat_user_indexes WHERE idx_tup_read >= $2
+SELECT_COLUMNS = """
+    SELECT attname FROM pg_attribute WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped
+       AND attidentity = '' AND attgenerated = ''
 """
-# A table size at which a full index scan looks cheap to the planner.
-SMALL_TABLE_ROWS = 40
+SELECT_SCANNED_TABLES = """
+    SELECT relname FROM pg_stat_user_tables AS tables
+     WHERE seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = tables.relid) >= $1
+"""
 
 
-@pytest.mark.parametrize("initial_rows", [0, SMALL_TABLE_ROWS])
-async def test_a_charge_does_no_full_scan(make_database: DatabaseFactory, initial_rows: int) -> None:
+async def test_a_charge_scans_no_table(make_database: DatabaseFactory) -> None:
     url = await make_database("payment", migrations_of("payment"))
     async with (
         serve_psp(await make_database("psp", migrations_of("psp"))) as psp,
         serve_payment(url, str(psp.base_url)) as payment,
     ):
-        await execute_batch(payment, *(build_command(f"before_{number}") for number in range(initial_rows)))
-        await analyze(url)
-        for number in range(ORDERS):
-            assert await execute_batch(payment, build_command(f"ord_{number}", mode=RESERVE)) == ["charged"]
-            assert await execute_batch(payment, build_command(f"ord_{number}", CONFIRM)) == ["captured"]
-    # The ORM's statements use the default planner settings, under which a small table is scanned until it is analyzed
-    # again.
-    assert set(await find_full_scans(url)) <= {"payments"}
+
+        async def charge(order_id: str) -> None:
+            assert await execute_batch(payment, build_command(order_id, mode=RESERVE)) == ["charged"]
+            assert await execute_batch(payment, build_command(order_id, CONFIRM)) == ["captured"]
+
+        await call_while_tables_grow(
+            url, charge, {"barrier": "transaction_id", "payments": "payment_id transaction_id"}
+        )
+    assert await find_scanned_tables(url) == []
 
 
-@pytest.mark.parametrize("initial_rows", [0, SMALL_TABLE_ROWS])
-async def test_a_deduction_does_no_full_scan(make_database: DatabaseFactory, initial_rows: int) -> None:
+async def test_a_deduction_scans_no_table(make_database: DatabaseFactory) -> None:
     async with serve_inventory(make_database) as inventory:
+        url = inventory.running.url
         await inventory.create_products("k", bolt=100)
-        await inventory.execute(*(deduct(f"before_{number}", bolt=1) for number in range(initial_rows)))
-        await analyze(inventory.running.url)
-        for number in range(ORDERS):
-            assert await inventory.execute(deduct(f"ord_{number}", RESERVE, bolt=1)) == ["ok"]
-            assert await inventory.execute(confirm(f"ord_{number}")) == ["ok"]
-    assert set(await find_full_scans(inventory.running.url)) <= {"deductions", "products"}  # The ORM's, as above.
+
+        async def hold_and_sell(order_id: str) -> None:
+            assert await inventory.execute(deduct(order_id, RESERVE, bolt=1)) == ["ok"]
+            assert await inventory.execute(confirm(order_id)) == ["ok"]
+
+        keys = {"barrier": "transaction_id", "deductions": "transaction_id", "products": "sku"}
+        await call_while_tables_grow(url, hold_and_sell, keys)
+    assert await find_scanned_tables(url) == []
 
 
-async def analyze(url: str) -> None:
-    connection = await asyncpg.connect(url)
-    await connection.execute("ANALYZE")
-    await connection.close()
+async def test_an_aggregate_scans_no_table(make_database: DatabaseFactory) -> None:
+    url = await make_database("order", migrations_of("order"))
+    async with open_orders(url) as orders:
+
+        async def place_and_confirm(_: str) -> None:
+            assert await orders.confirm(await orders.place()) == "confirmed"
+
+        keys = {"event_streams": "stream_id", "events": "stream_id", "choreographies": "order_id", "catalogue": "sku"}
+        await call_while_tables_grow(url, place_and_confirm, keys)
+    assert await find_scanned_tables(url) == []
 
 
-async def find_full_scans(url: str) -> list[str]:
-    """Return the tables and indexes that were scanned in full for every order.
+async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> None:
+    url, now = await make_database("saga-log", seed_sql=("SELECT 1",)), datetime.now(UTC)
+    database = Database.open(url, 1, "test")
+    log = PostgresSagaLog(database)
+
+    async def start_and_end(saga_id: str) -> None:
+        async with database.transaction() as connection:
+            await insert_sagas(connection, [SagaInstance(saga_id, "trip", 1, {}, "", now)])
+        assert not await log.write([LogAppendRequest(saga_id, [LogRecord(1, now, Ended("completed"))])])
+        assert saga_id in await log.load([saga_id])
+
+    await call_while_tables_grow(url, start_and_end, {"sagas": "saga_id", "saga_log": "saga_id"})
+    await database.close()
+    assert await find_scanned_tables(url) == []
+
+
+async def call_while_tables_grow(url: str, call: Callable[[str], Awaitable[None]], keys: Mapping[str, str]) -> None:
+    """Make calls on empty tables, add many rows without updating the statistics, and make more calls.
+
+    `keys` has the tables to fill, each with the columns that make a row unique.
+    """
+    async with connect(url) as connection:
+        await connection.execute("VACUUM ANALYZE")
+        for table in keys:
+            await connection.execute(f"ALTER TABLE {table} SET (autovacuum_enabled = false)")
+        for number in range(CALLS_BEFORE_GROWTH):
+            await call(f"before_{number}")
+        await connection.execute("SET session_replication_role = replica")  # Skips the checks of foreign keys.
+        for table, key_columns in keys.items():
+            await copy_row(connection, table, key_columns.split())
+    await call("alone")
+    await asyncio.gather(*(call(f"together_{number}") for number in range(4)))
+
+
+async def copy_row(connection: "asyncpg.Connection[asyncpg.Record]", table: str, key_columns: list[str]) -> None:
+    """Insert `ROW_COUNT` copies of one of a table's rows, each with its own key."""
+    columns = [name for (name,) in await connection.fetch(SELECT_COLUMNS, table)]
+    values = [f"{name} || '_' || copy" if name in key_columns else name for name in columns]
+    await connection.execute(
+        f"INSERT INTO {table} ({', '.join(columns)}) SELECT {', '.join(values)}"
+        f" FROM (SELECT * FROM {table} LIMIT 1) AS original, generate_series(1, {ROW_COUNT}) AS copy"
+    )
+
+
+async def find_scanned_tables(url: str) -> list[str]:
+    """Return the tables of which as many rows were read as one full scan reads.
 
     Waits for the other sessions to end first, because they flush their statistics on exit.
     """
-    connection = await asyncpg.connect(url)
-    try:
+    async with connect(url) as connection:
 
         async def has_no_other_sessions() -> bool:
             return not await connection.fetchval(COUNT_OTHER_SESSIONS)
 
         await until(has_no_other_sessions)
-        return [name for (name,) in await connection.fetch(SELECT_FULL_SCANS, ORDERS, ORDERS * SMALL_TABLE_ROWS)]
+        return [name for (name,) in await connection.fetch(SELECT_SCANNED_TABLES, ROW_COUNT)]
+
+
+@asynccontextmanager
+async def connect(url: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
+    connection = await asyncpg.connect(url)
+    try:
+        yield connection
     finally:
         await connection.close()

@@ -18,21 +18,6 @@ Values = Mapping[str, Any]
 COMPILED_STATEMENTS_MAX = 2_000
 DIALECT = make_url("postgresql+asyncpg://").get_dialect()()
 
-# Fixed statements find their rows by index, so one generic plan serves all values. The plan may be made while a table
-# is small and must stay good when it has grown, so scans of whole tables and indexes are ruled out.
-PLANNER_SETTINGS = {
-    "plan_cache_mode": "force_generic_plan",
-    "enable_seqscan": "off",
-    "enable_hashjoin": "off",
-    "enable_mergejoin": "off",
-    "max_parallel_workers_per_gather": "0",
-    "random_page_cost": "1.1",
-    "jit": "off",
-}
-# Both last until the end of the transaction. NULL restores the server's value.
-TUNE_PLANNER = "SELECT " + ", ".join(f"set_config('{name}', '{to}', true)" for name, to in PLANNER_SETTINGS.items())
-RESTORE_PLANNER = "SELECT " + ", ".join(f"set_config('{name}', NULL, true)" for name in PLANNER_SETTINGS)
-
 
 class Row(asyncpg.Record):  # type: ignore[misc]  # asyncpg has no type hints
     """A database row whose columns can be read by index, by key or as attributes."""

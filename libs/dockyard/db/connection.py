@@ -8,7 +8,7 @@ from typing import Any, NoReturn, cast
 
 import asyncpg
 from sqlalchemy import TextClause, event, exc
-from sqlalchemy.engine import ExecutionContext
+from sqlalchemy.engine import ExecutionContext, RootTransaction
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
 
 from dockyard.db import _sql_fast_path as fixed
@@ -24,8 +24,7 @@ __all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
 NO_VALUES: Values = MappingProxyType({})
 # How often a listening connection checks that the server is still reachable.
 LISTEN_PING_INTERVAL_SECONDS = 30.0
-# These are not planned, so they need no change of the planner settings.
-SAVEPOINT_COMMANDS = ("SAVEPOINT ", "RELEASE SAVEPOINT ", "ROLLBACK TO SAVEPOINT ")
+BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED"
 READ_ONLY_OPTIONS = {IS_QUERY: True, "stream_results": False}
 # The fetches of a streamed result cannot be observed, so `keep_alive` could collide with one. This replaces it.
 ALLOW_IDLE_STREAM = "SET LOCAL idle_in_transaction_session_timeout = '60s'"
@@ -39,8 +38,10 @@ class Connection:
     """A pooled database connection, valid for one `Database.transaction` or `Database.read` block.
 
     Application code uses `session`, an ordinary `AsyncSession`. `execute`, `scalar` and `count` run fixed statements:
-    module-level `text()` constants that find their rows by index. In a transaction both see each other's writes and
-    commit together.
+    module-level `text()` constants. In a transaction both see each other's writes and commit together.
+
+    This class sends BEGIN, COMMIT and ROLLBACK itself, so that either kind of statement can be the first, and so that
+    it sees the server's response to COMMIT. SQLAlchemy runs in autocommit mode inside that transaction (ADR 64).
 
     Attributes:
         raw_statement_count: The number of statements that were neither ORM queries nor flushes, and may have written.
@@ -50,26 +51,29 @@ class Connection:
     def __init__(
         self,
         pooled: AsyncConnection,
-        driver: "asyncpg.Connection[Any]",
         on_stale: Callable[[], None],
         settings_sql: str,
         idle_seconds_max: float,
     ) -> None:
+        assert pooled.sync_connection is not None
         self.raw_statement_count = 0
         self.keep_alive_seconds = idle_seconds_max / 4
         self._pooled = pooled
-        self._driver = driver
+        self._sync = pooled.sync_connection
+        self._driver: asyncpg.Connection[Any] = self._sync.connection.driver_connection
         self._on_stale = on_stale
         self._settings_sql = settings_sql
-        self._transaction: AsyncTransaction | None = None
+        # Whether statements belong to a transaction, and whether the server has been sent its BEGIN.
+        self._is_transactional = self._has_begun = False
+        # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
+        self._transaction: RootTransaction | None = None
         self._savepoint: AsyncTransaction | None = None
         self._session: AsyncSession | None = None
-        self._is_listening = self._is_streaming = self._is_interrupted = False
-        self._is_planner_tuned: bool | None = False  # None if unknown.
-        self._may_have_failed = False
+        self._is_streaming = self._is_interrupted = False
         self._prepare_as = ""
         self._used_at = _monotonic()
-        self._ping_lock = asyncio.Lock()
+        # Held during a BEGIN or a ping, which other statements must wait for.
+        self._driver_lock = asyncio.Lock()
 
     @property
     def session(self) -> AsyncSession:
@@ -79,20 +83,14 @@ class Connection:
         After `session.rollback()` nothing more can be written; use `session.begin_nested()` to undo only a part.
         A query with `with_for_update` refreshes the objects that it locks.
         """
-        if self._transaction is None:
-            raise RuntimeError("a session needs a transaction: use `Database.transaction`")
         if self._session is None:
+            self._join_sqlalchemy()
             self._session = AsyncSession(
                 self._pooled,
                 sync_session_class=HandlerSession,
                 expire_on_commit=False,
                 join_transaction_mode="rollback_only",
             )
-            self._may_have_failed = True
-        if not self._is_listening:
-            self._is_listening = True
-            event.listen(self._pooled.sync_connection, "before_cursor_execute", self._before_session_statement)
-            event.listen(self._pooled.sync_connection, "rollback_savepoint", self._forget_planner_settings)
         return self._session
 
     @property
@@ -118,10 +116,9 @@ class Connection:
     async def reset_settings(self) -> None:
         """Undo every `SET` and `SET LOCAL` of the application."""
         await self._flush()
-        await self._wait_for_ping()
+        await self._before_statement()
         with self._using_driver():
             await self._driver.execute(f"RESET ROLE; RESET ALL; {self._settings_sql}")
-        self._is_planner_tuned = False
 
     async def keep_alive(self) -> None:
         """Send an empty statement if the transaction has been idle for a while, so that the server does not end it.
@@ -130,7 +127,7 @@ class Connection:
         """
         if _monotonic() - self._used_at < self.keep_alive_seconds or self._is_streaming or not self._is_in_use():
             return
-        async with self._ping_lock:
+        async with self._driver_lock:
             # A running statement makes this fail harmlessly. The handler meets any other error at its next statement.
             with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError, OSError):
                 await self._driver.execute("SELECT")
@@ -197,7 +194,8 @@ class Connection:
             RuntimeError: If the block ends normally although its work has been rolled back.
         """
         await self.end_session()
-        outer, may_have_failed = self._savepoint, self._may_have_failed
+        self._join_sqlalchemy()
+        outer = self._savepoint
         try:
             async with self._pooled.begin_nested() as self._savepoint:
                 try:
@@ -206,9 +204,7 @@ class Connection:
                 except BaseException as error:
                     if self.is_closed or not isinstance(error, Exception):
                         await self.terminate()
-                    self._is_planner_tuned = None
                     raise
-            self._may_have_failed = may_have_failed  # After a swallowed error, RELEASE would have failed.
         finally:
             self._savepoint, self._session = outer, None
 
@@ -232,9 +228,9 @@ class Connection:
                         await closed.wait()
                 await self._driver.execute("SELECT")
 
-    async def begin(self) -> None:
-        """Begin a database transaction on the pooled connection. Called by `Database.transaction`."""
-        self._transaction = await self._pooled.begin()
+    def begin(self) -> None:
+        """Make the following statements one transaction. BEGIN is sent with the first of them."""
+        self._is_transactional = True
 
     async def commit(self) -> None:
         """Commit the database transaction, or prepare it for two-phase commit if `prepare_as` was called.
@@ -242,22 +238,26 @@ class Connection:
         Raises:
             InDoubtError: If the connection was lost after the commit may have been sent.
         """
-        assert self._transaction is not None
-        if self._may_have_failed:
-            await self._flush()
-            # After a swallowed error, PostgreSQL silently turns COMMIT into a rollback. This query fails instead.
-            with self._using_driver():
-                await self._driver.execute("SELECT")
+        await self._flush()
+        self._is_transactional = False
+        if not self._has_begun:
+            return
+        if self.is_closed:
+            raise ConnectionLostError("the connection was closed")
+        command = f"PREPARE TRANSACTION {quote_literal(self._prepare_as)}" if self._prepare_as else "COMMIT"
         try:
             with self._using_driver():
-                if self._prepare_as:
-                    # SQLAlchemy expects an open transaction, so it gets an empty one to commit.
-                    await self._driver.execute(f"PREPARE TRANSACTION {quote_literal(self._prepare_as)}; BEGIN")
-                await self._transaction.commit()
+                status = await self._driver.execute(command)
         except DATABASE_ERRORS as error:
             if is_connection_lost(error):
                 raise InDoubtError("the connection to the database was lost during a commit") from error
             raise
+        self._has_begun = False
+        if status == "ROLLBACK":  # PostgreSQL reports no error if it cannot commit because a statement has failed.
+            raise asyncpg.InFailedSQLTransactionError(
+                "nothing was committed, because a statement had failed;"
+                " use `session.begin_nested()` to recover from a database error"
+            )
         metrics.DATABASE_COMMITS.inc()
 
     async def abort(self, error: BaseException) -> None:
@@ -265,13 +265,19 @@ class Connection:
 
         If the task was cancelled, the connection is closed instead, so that the task does not wait for the server.
         """
-        if not isinstance(error, Exception):
-            self._driver.terminate()
-        if not self._driver.is_closed():
-            with suppress(*DATABASE_ERRORS), self._using_driver():
-                await self._pooled.rollback()
-        if self._driver.is_closed():
-            await self._pooled.invalidate()
+        self._is_transactional = False
+        if isinstance(error, Exception):
+            with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError):
+                await self._roll_back()
+        if self._has_begun or self.is_closed or not isinstance(error, Exception):
+            await self.terminate()
+
+    async def _roll_back(self) -> None:
+        if self._has_begun and not self.is_closed:
+            async with self._driver_lock:
+                with self._using_driver():
+                    await self._driver.execute("ROLLBACK")
+            self._has_begun = False
 
     @contextmanager
     def _using_driver(self) -> Iterator[None]:
@@ -288,7 +294,6 @@ class Connection:
             if self._driver.is_closed():  # See `replication.close_if_unconfirmed`.
                 raise ConnectionLostError("the connection was closed")
         except (*DATABASE_ERRORS, asyncio.CancelledError) as error:
-            self._may_have_failed = True
             if is_pool_stale(error):
                 self._on_stale()
             if is_connection_lost(error) or (isinstance(error, asyncio.CancelledError) and not self._is_interrupted):
@@ -308,31 +313,42 @@ class Connection:
         if self._session is not None:
             await self._session.flush()
 
-    async def _wait_for_ping(self) -> None:
+    async def _before_statement(self) -> None:
+        """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
         self._used_at = _monotonic()
-        if self._ping_lock.locked():
-            async with self._ping_lock:
-                pass
+        async with self._driver_lock:
+            if self._is_transactional and not self._has_begun:
+                self._has_begun = True
+                with self._using_driver():
+                    try:
+                        await self._driver.execute(BEGIN)
+                    except asyncpg.InterfaceError as error:  # The previous user has left a statement in flight.
+                        raise ConnectionLostError(str(error)) from error
 
     async def _before_fixed_statement(self) -> None:
         await self._flush()
-        await self._wait_for_ping()
+        await self._before_statement()
         metrics.DATABASE_STATEMENTS.inc()
         self.raw_statement_count += 1
-        if self._transaction is not None and not self._is_planner_tuned:
-            self._is_planner_tuned = False  # Nothing needs to be restored before this statement.
-            # As the first statement that SQLAlchemy sees, this also makes it send BEGIN.
-            with self._using_driver():
-                await self._pooled.exec_driver_sql(fixed.TUNE_PLANNER)
-            self._is_planner_tuned = True
+
+    def _join_sqlalchemy(self) -> None:
+        """Make SQLAlchemy's statements and rollbacks part of the transaction. This sends nothing to the server."""
+        if not self._is_transactional:
+            raise RuntimeError("a session needs a transaction: use `Database.transaction`")
+        if self._transaction is None:
+            self._transaction = self._sync.execution_options(isolation_level="AUTOCOMMIT").begin()
+            event.listen(self._sync, "before_cursor_execute", self._before_session_statement)
+            event.listen(self._sync, "rollback", self._on_session_rollback)
 
     def _before_session_statement(
         self, connection: Any, _cursor: object, statement: str, _values: object, context: ExecutionContext, _many: bool
     ) -> None:
-        """Count a statement that SQLAlchemy is about to send, and restore the server's planner settings for it."""
-        self._used_at = _monotonic()
-        if self._ping_lock.locked():
-            connection.connection.dbapi_connection.run_async(lambda _: self._wait_for_ping())
+        """Count a statement that SQLAlchemy is about to send, and make sure that it runs inside the transaction."""
+        if not self._is_transactional:
+            raise RuntimeError("this session's transaction has ended")
+        if self.is_closed:  # SQLAlchemy may have reconnected, and the statement would then commit by itself.
+            raise ConnectionLostError("the connection was closed")
+        connection.connection.dbapi_connection.run_async(lambda _: self._before_statement())
         if self._session is not None and not self.handler_session.is_flushing:
             self.handler_session.require_flushed()
             # A common table expression may write.
@@ -340,13 +356,10 @@ class Connection:
         if context.execution_options.get("stream_results") and not self._is_streaming:
             self._is_streaming = True
             connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
-        if self._is_planner_tuned is not False and not statement.startswith(SAVEPOINT_COMMANDS):
-            self._is_planner_tuned = False
-            connection.exec_driver_sql(fixed.RESTORE_PLANNER, execution_options=READ_ONLY_OPTIONS)
 
-    def _forget_planner_settings(self, *_: object) -> None:
-        """Record that rolling back to a savepoint has brought back the query planner settings of that time."""
-        self._is_planner_tuned = None
+    def _on_session_rollback(self, connection: Any) -> None:
+        if self._has_begun and not self.is_closed:
+            connection.connection.dbapi_connection.run_async(lambda _: self._roll_back())
 
 
 def quote_literal(text: str) -> str:

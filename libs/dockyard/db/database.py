@@ -28,8 +28,6 @@ RESPONSE_MARGIN_SECONDS = 2.0
 POOL_TIMEOUT_SECONDS = 5.0
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
 IDLE_SECONDS_MAX = 30.0
-# Bounds how long a plan that was made for a small table is reused.
-PREPARED_STATEMENT_TTL_SECONDS = 30
 
 # What the libraries depend on, whatever the server's defaults are. They are sent with SET because PgBouncer rejects or
 # drops start-up parameters.
@@ -38,6 +36,8 @@ SESSION_SETTINGS = {
     "standard_conforming_strings": "on",
     "idle_session_timeout": "0",
     "client_min_messages": "warning",
+    # A plan that was cached while a table was small would still scan the whole table when it has grown (ADR 64).
+    "plan_cache_mode": "force_custom_plan",
 }
 # An acknowledged commit must survive a crash. Every other value guarantees that, and is kept.
 ENSURE_SYNCHRONOUS_COMMIT = (
@@ -162,7 +162,7 @@ class Database:
             InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
         """
         async with self.read() as connection:
-            await connection.begin()
+            connection.begin()
             yield connection
             await connection.commit()
 
@@ -175,9 +175,8 @@ class Database:
         """
         with translate_errors(self.name):
             async with self.engine.connect() as pooled:
-                driver = (await pooled.get_raw_connection()).driver_connection
                 connection = Connection(
-                    pooled, driver, self._mark_stale, self._settings_sql, self._timeouts.idle_transaction_seconds
+                    pooled, self._mark_stale, self._settings_sql, self._timeouts.idle_transaction_seconds
                 )
                 try:
                     current_request().raise_if_expired()
@@ -237,7 +236,7 @@ class Database:
             self._url,
             target_session_attrs="read-write",
             command_timeout=self._timeouts.response_seconds,
-            max_cached_statement_lifetime=PREPARED_STATEMENT_TTL_SECONDS,
+            max_cached_statement_lifetime=0,
             server_settings={"application_name": self._application_name},
         )
         try:

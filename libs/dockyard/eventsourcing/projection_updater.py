@@ -50,11 +50,14 @@ LOCK_STATE = text(f"{STATE_SQL} FOR UPDATE OF projections").bindparams(*text_arr
 SELECT_STATE = text(f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state").bindparams(  # noqa: S608
     *text_arrays("names")
 )
-ADVANCE_CHECKPOINT = text("UPDATE projections SET sequence = :sequence WHERE name = :name")
-
-SELECT_QUARANTINED = text(
-    "SELECT stream_id FROM quarantined_streams WHERE projection = :name AND stream_id = ANY(:stream_ids)"
+# Also returns those of the given streams that are quarantined.
+ADVANCE_CHECKPOINT = text(
+    """
+    UPDATE projections SET sequence = :sequence WHERE name = :name
+    RETURNING ARRAY(SELECT stream_id FROM quarantined_streams WHERE projection = :name AND stream_id = ANY(:stream_ids))
+    """
 ).bindparams(*text_arrays("stream_ids"))
+
 QUARANTINE_STREAM = text(
     """
     INSERT INTO quarantined_streams (projection, stream_id, reason, from_position, retry_at)
@@ -152,9 +155,12 @@ class ProjectionUpdater:
     async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         position, quarantine = await self._lock_checkpoint(connection)
         page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
-        # Query even if `quarantine.count` is 0: it omits what another replica committed during the wait for the lock.
-        stream_ids = {event.stream_id for event in page.events}
-        quarantined = await self._find_quarantined(connection, stream_ids) if stream_ids else ()
+        if page.reached <= position:
+            return page, quarantine
+        # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
+        stream_ids = [event.stream_id for event in page.events]
+        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
+        quarantined = set(await connection.scalar(ADVANCE_CHECKPOINT, params))
         events = [
             event
             for event in page.events
@@ -162,8 +168,6 @@ class ProjectionUpdater:
         ]
         if events:
             await apply(connection, events)
-        if page.reached > position:
-            await connection.execute(ADVANCE_CHECKPOINT, {"name": self._name, "sequence": page.reached})
         return page, quarantine
 
     async def _lock_checkpoint(self, connection: Connection) -> tuple[int, QuarantineStats]:
@@ -172,11 +176,6 @@ class ProjectionUpdater:
             await connection.execute(MARK_ALL_DUE, {"name": self._name})
         ((_, position, *quarantine),) = await connection.execute(LOCK_STATE, {"names": [self._name]})
         return position, QuarantineStats(*quarantine)
-
-    async def _find_quarantined(self, connection: Connection, stream_ids: Collection[str]) -> Collection[str]:
-        """Return the IDs in `stream_ids` whose event streams are set aside because the read model failed on them."""
-        params = {"name": self._name, "stream_ids": list(stream_ids)}
-        return set((await connection.execute(SELECT_QUARANTINED, params)).column())
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         """Apply events in their global order, and quarantine each stream from the point at which it fails."""

@@ -73,6 +73,7 @@ class Projector:
 
     def wake(self) -> None:
         """Wake the background task that updates the read model, because new events have been committed."""
+        self._is_idle = False
         self._wakeup.set()
 
     async def run(self) -> None:
@@ -112,12 +113,12 @@ class Projector:
         An error caused by one event sets that event's stream aside for a later retry. All other errors propagate.
         """
         started_at = self._clock.monotonic()
-        state = await self._load_state_if_advanced()
+        state = await self._load_state_if_idle() or await self._load_state_if_advanced()
         page, quarantine = state or await self._updater.advance()
         metrics.PARKED_ITEMS.labels(f"quarantined streams of {self._name}").set(quarantine.count)
         lag_registry.report_lag(f"quarantined streams of {self._name}", quarantine.oldest_age_seconds, self._clock)
         self._lag.record(started_at, page)
-        self._is_idle = page.reached >= page.newest and not quarantine.count
+        self._is_idle = _is_up_to_date(page, quarantine) and not self._wakeup.is_set()
         async with self._position_changed:
             self.position = page.reached
             self._position_changed.notify_all()
@@ -126,6 +127,13 @@ class Projector:
     def _should_apply(self) -> bool:
         """Return whether this replica should update the read model: it is the leader or has a waiting request."""
         return self._is_leader() or self._waiter_count > 0
+
+    async def _load_state_if_idle(self) -> tuple[EventPage, QuarantineStats] | None:
+        """Return the read model's progress if it still has nothing to do. This check needs no transaction."""
+        if not (self._is_idle and self._should_apply()):
+            return None
+        state = await self._updater.load_state()
+        return state if _is_up_to_date(*state) else None
 
     async def _load_state_if_advanced(self) -> tuple[EventPage, QuarantineStats] | None:
         """Return the read model's progress if another replica has advanced it, or None if this replica must do so.
@@ -175,6 +183,10 @@ class Projector:
             await _wait_for_event(self._wakeup, IDLE_POLL_INTERVAL_SECONDS if self._is_idle else POLL_INTERVAL_SECONDS)
         self._wakeup.clear()
         self._urgent_wakeup.clear()
+
+
+def _is_up_to_date(page: EventPage, quarantine: QuarantineStats) -> bool:
+    return page.reached >= page.newest and not quarantine.count
 
 
 async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> None:

@@ -304,11 +304,10 @@ class Consumer:
             if number != self._broker_offsets.get(stream) or missing.get(stream)
         }
         if unsaved := {stream: number for stream, number in offsets.items() if number > self._stored_offsets[stream]}:
-            async with self._database.transaction() as connection:
+            async with self._database.read() as connection:  # These events had no handler, so one statement is enough.
                 inbox = self._inbox_factory(connection, self._group)
-                if not await inbox.has_offsets({stream: self._stored_offsets[stream] for stream in unsaved}):
+                if not await inbox.advance(unsaved, self._stored_offsets, LOCK_TIMEOUT_MS):
                     return False
-                await inbox.advance_offsets(unsaved)
             self._stored_offsets |= unsaved
         trimmed = await self._broker.commit_offsets(self._group, changed)
         for stream, next_number in missing.items():

@@ -44,14 +44,6 @@ CLAIM = text(
     _GROUP, bindparam("lock_timeout_ms", type_=Text), *text_arrays("streams"), *bigint_arrays("expected", "uptos")
 )
 
-# An offset never decreases.
-ADVANCE_OFFSETS = text(
-    """
-    UPDATE inbox SET number = read.upto FROM unnest(:streams, :uptos) AS read (stream, upto)
-     WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number < read.upto
-    """
-).bindparams(_GROUP, *text_arrays("streams"), *bigint_arrays("uptos"))
-
 SKIP = text(
     "UPDATE inbox SET number = :upto WHERE consumer_group = :consumer_group AND stream = :stream AND number = :after"
 )
@@ -91,16 +83,20 @@ class Inbox:
         Raises:
             AlreadyConsumedError: If a stored offset differs from `expected`. The caller must roll back.
         """
-        new_offsets = {delivery.stream: delivery.number for delivery in deliveries}
+        offsets = {delivery.stream: delivery.number for delivery in deliveries}
+        if not await self.advance(offsets, expected, lock_timeout_ms):
+            raise AlreadyConsumedError
+
+    async def advance(self, offsets: Mapping[str, int], expected: Mapping[str, int], lock_timeout_ms: int) -> bool:
+        """Move each stream's offset to `offsets` if it equals `expected`, and return whether all of them did."""
         params = {
             "consumer_group": self._group,
-            "streams": list(new_offsets),
-            "expected": [expected[stream] for stream in new_offsets],
-            "uptos": list(new_offsets.values()),
+            "streams": list(offsets),
+            "expected": [expected[stream] for stream in offsets],
+            "uptos": list(offsets.values()),
             "lock_timeout_ms": str(lock_timeout_ms),
         }
-        if len(await self._connection.execute(CLAIM, params)) < len(new_offsets):
-            raise AlreadyConsumedError
+        return len(await self._connection.execute(CLAIM, params)) == len(offsets)
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
         """Move the consumer group's offset in a broker stream past lost events, from `after` to `upto`.
@@ -109,9 +105,3 @@ class Inbox:
         """
         params = {"consumer_group": self._group, "stream": stream, "after": after, "upto": upto}
         return await self._connection.count(SKIP, params) == 1
-
-    async def advance_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Advance the consumer group's offsets in the database to `offsets`, never moving one backwards."""
-        if offsets:
-            params = {"consumer_group": self._group, "streams": list(offsets), "uptos": list(offsets.values())}
-            await self._connection.execute(ADVANCE_OFFSETS, params)

@@ -32,8 +32,9 @@ RETRY_DELAY_SECONDS, RETRY_DELAY_SECONDS_MAX = 0.1, 5.0
 # Lock timeouts for a batch, and for each message after its batch has failed. The second is short because those messages
 # are retried one after another.
 LOCK_TIMEOUT_MS, SHORT_LOCK_TIMEOUT_MS = 2000, 50
-# How often an idle worker polls for messages that another replica deferred or an operator requeued.
-POLL_INTERVAL_SECONDS = 2.0
+# How often a worker polls for messages that another replica deferred or an operator requeued, and how often it does
+# so while the queue has neither messages nor dead letters.
+POLL_INTERVAL_SECONDS, EMPTY_POLL_INTERVAL_SECONDS = 2.0, 5.0
 BATCH_SIZE_MAX = 100
 # Retry state that is overdue by this long is dropped: another replica has processed the message.
 RETRY_STATE_TTL_SECONDS = 60.0
@@ -83,8 +84,9 @@ class RedeliveryWorker:
 
     async def run_once(self) -> None:
         """Update the retry queue's metrics and retry the failed messages that are due, or wait if there are none."""
-        if not (await self._report_backlog() and await self.step()):
-            await self._wait()
+        dead_lettered, deferred = await self._report_backlog()
+        if not (deferred and await self.step()):
+            await self._wait(POLL_INTERVAL_SECONDS if dead_lettered or deferred else EMPTY_POLL_INTERVAL_SECONDS)
 
     async def step(self) -> int:
         """Retry the consumer group's failed messages whose backoff has elapsed, and return how many were attempted.
@@ -178,24 +180,24 @@ class RedeliveryWorker:
                 "redelivery dead-lettered a message", extra={"group": self._group, "message_id": row_id}, exc_info=error
             )
 
-    async def _report_backlog(self) -> bool:
-        """Update the retry queue's lag and dead letter metrics, and return whether any message awaits a retry."""
+    async def _report_backlog(self) -> tuple[int, int]:
+        """Update the retry queue's metrics, and return the numbers of dead letters and of messages to retry."""
         async with self._database.read() as connection:
             dead_lettered, deferred, lag_seconds = await RetryQueue(connection, self._group).count()
         component = f"deferred messages of {self._group}"
         lag_registry.report_lag(component, lag_seconds, self._clock)
         metrics.PARKED_ITEMS.labels(component).set(dead_lettered)
-        return deferred > 0
+        return dead_lettered, deferred
 
-    async def _wait(self) -> None:
+    async def _wait(self, poll_seconds: float) -> None:
         """Sleep until a message joins the retry queue, the next retry is due, or the poll interval has elapsed."""
         now = self._clock.monotonic()
         delay_seconds = min(
             (retry.retry_at - now for retry in self._retries.values() if retry.retry_at > now),
-            default=POLL_INTERVAL_SECONDS,
+            default=poll_seconds,
         )
         try:
-            async with asyncio.timeout(min(delay_seconds, POLL_INTERVAL_SECONDS)):
+            async with asyncio.timeout(min(delay_seconds, poll_seconds)):
                 await self._wakeup.wait()
         except TimeoutError:
             return

@@ -57,10 +57,12 @@ INSERT_MISSING_STREAMS = text(
     ON CONFLICT DO NOTHING
     """
 ).bindparams(*text_arrays("streams"))
-# Also selects the ID of the outbox event that has the broker's last number, or "" if that event is purged.
+# Also selects the ID of the outbox event that has the broker's last number, or "" if that event is purged, and
+# whether any event has no number yet.
 SELECT_STREAM_STATES = text(
     """
-    SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, '')
+    SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, ''),
+           EXISTS (SELECT FROM outbox WHERE number IS NULL)
       FROM unnest(:streams, :lasts) AS retained (stream, last)
       JOIN outbox_streams AS at USING (stream)
       LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = retained.last
@@ -131,12 +133,14 @@ class OutboxStreamState:
         last_number: The highest number assigned to an event.
         consumed_up_to: The offset that every consumer group has reached.
         last_event_id: ID of the outbox event that has the broker's last number, or "" if there is none.
+        has_new_events: True if the outbox has events, of any stream, that are not numbered yet.
     """
 
     writer: str
     last_number: int
     consumed_up_to: int
     last_event_id: str = ""
+    has_new_events: bool = False
 
     def highest_unknown_number(self, info: BrokerStreamInfo) -> int:
         """Return the highest event number that consumers may have seen but the outbox database lacks, or 0.
@@ -233,8 +237,8 @@ class OutboxRelay:
         # A non-leader always reconciles, because the leader has probably published since its last step.
         if should_reconcile := now >= next_reconcile_at or not self._is_leader():
             next_reconcile_at = now + RECONCILE_INTERVAL_SECONDS
-            await self._reconcile()
-        published = await self._publish_next()
+        is_idle = should_reconcile and await self._reconcile()
+        published = 0 if is_idle else await self._publish_next()
         if not (self._last_published or should_reconcile):
             # A stream did not end where expected, usually because a non-leader has published urgent events.
             await self._reconcile()
@@ -242,25 +246,31 @@ class OutboxRelay:
         self._next_reconcile_at = next_reconcile_at if self._last_published else 0.0
         return published
 
-    async def _assign_numbers(self) -> None:
-        async with self._database.read() as connection:
-            if not self._last_published:
-                await connection.execute(INSERT_MISSING_STREAMS, {"streams": list(self._groups_by_stream)})
-            await connection.execute(ASSIGN_NUMBERS, {"limit": NUMBERING_BATCH_SIZE_MAX})
-
-    async def _reconcile(self) -> None:
+    async def _reconcile(self) -> bool:
         """Repair the broker's streams that disagree with the outbox, and purge events that every group has read.
 
-        First numbers the newly committed events and reports the lag. Afterwards the streams contain only events that
-        the database has, which the relay confirms to the consumers that have asked.
+        Afterwards the streams contain only events that the database has, which the relay confirms to the consumers
+        that have asked.
+
+        Returns:
+            True if the outbox was idle: it had no event to publish, and none that a group had yet to read.
         """
-        await self._assign_numbers()  # First, so that lag can be measured even while the broker is down.
+        if not self._last_published:
+            async with self._database.read() as connection:
+                await connection.execute(INSERT_MISSING_STREAMS, {"streams": list(self._groups_by_stream)})
         self._server_id = self._database.server_id
-        await self._report_lag()
-        # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
-        # cannot make the broker appear to be ahead.
-        infos = await self._broker.describe_streams(list(self._groups_by_stream))
+        try:
+            # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
+            # cannot make the broker appear to be ahead.
+            infos = await self._broker.describe_streams(list(self._groups_by_stream))
+        except DockyardError:
+            await self._report_lag(is_idle=False)
+            raise
         states = await self._load_stream_states(infos)
+        is_idle = all(
+            state.last_number == state.consumed_up_to and not state.has_new_events for state in states.values()
+        )
+        await self._report_lag(is_idle=is_idle)
         for stream, state in states.items():
             self._last_published[stream], self._consumed_up_to[stream] = await self._reconcile_stream(
                 stream, state, infos.get(stream)
@@ -270,6 +280,7 @@ class OutboxRelay:
         }:
             await self._broker.confirm_verification(requests)
         await self._purge(self._consumed_up_to)
+        return is_idle
 
     async def _reconcile_stream(
         self, stream: str, state: OutboxStreamState, info: BrokerStreamInfo | None
@@ -293,15 +304,18 @@ class OutboxRelay:
         self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
         return info.last, max(state.consumed_up_to, min([*offsets.values(), info.last]))
 
-    async def _report_lag(self) -> None:
+    async def _report_lag(self, *, is_idle: bool) -> None:
         """Report the lag of the outbox and of each consumer group, even while the broker is down."""
         offsets = {
             ("", stream): self._last_published.get(stream, 0) for stream in self._groups_by_stream
         } | self._group_offsets
         groups, streams = [group for group, _ in offsets], [stream for _, stream in offsets]
-        async with self._database.read() as connection:
-            params = {"readers": groups, "streams": streams, "numbers": list(offsets.values())}
-            lags = {row[0]: row[1] for row in await connection.execute(SELECT_LAG, params)}
+        lags = dict.fromkeys(groups, 0.0)
+        if not is_idle:
+            async with self._database.read() as connection:
+                await connection.execute(ASSIGN_NUMBERS, {"limit": NUMBERING_BATCH_SIZE_MAX})
+                params = {"readers": groups, "streams": streams, "numbers": list(offsets.values())}
+                lags = dict(map(tuple, await connection.execute(SELECT_LAG, params)))
         for group, seconds in lags.items():
             lag_registry.report_lag(f"consumer {group}" if group else "outbox", seconds, self._clock)
 
@@ -335,11 +349,10 @@ class OutboxRelay:
         if not purgeable:
             return
         streams, numbers = list(purgeable), list(purgeable.values())
-        async with self._database.transaction() as connection:
-            await connection.execute(ADVANCE_CONSUMED_UP_TO, {"streams": streams, "numbers": numbers})
+        await self._database.execute_write(ADVANCE_CONSUMED_UP_TO, {"streams": streams, "numbers": numbers})
         await self._broker.trim(purgeable)
         afters = [self._purged[stream] for stream in streams]
-        async with self._database.transaction() as connection:
+        async with self._database.read() as connection:
             purged = await connection.count(PURGE, {"streams": streams, "afters": afters, "uptos": numbers})
         metrics.PURGED_ROWS.labels("outbox").inc(purged)
         self._purged.update(purgeable)

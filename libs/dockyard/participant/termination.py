@@ -32,9 +32,13 @@ PAGE_WAIT_SECONDS_MAX = 1.0
 # Few, so that handlers that keep failing or hanging leave the database connections to other work.
 CONCURRENT_RETRIES_MAX = 4
 BACKOFF_SECONDS_MAX = 10.0
+# While a service has no holds, its checks are up to this many times further apart.
+IDLE_INTERVAL_FACTOR = 5
 
 # A hold without a coordinator is left to the client that created it.
-SELECT_GROUPS = text("SELECT DISTINCT coordinator, mode FROM holds WHERE expires_at < now() AND coordinator <> ''")
+SELECT_GROUPS = text(
+    "SELECT coordinator, mode, min(expires_at) < now() FROM holds WHERE coordinator <> '' GROUP BY coordinator, mode"
+)
 SELECT_EXPIRED = text(
     """
     SELECT DISTINCT transaction_id FROM holds
@@ -178,12 +182,15 @@ class HoldResolver:
         self._in_flight.clear()  # A task that was cancelled before it started has not removed its entry.
         async with asyncio.TaskGroup() as tasks:
             while True:
+                groups: Sequence[Any] = ()
                 # An outage is not logged here: the components that need the database already report it.
                 with suppress(UnavailableError):
-                    for coordinator, mode in await self._list_groups() - started:
+                    groups = await self._list_groups()
+                for coordinator, mode, has_expired in groups:
+                    if has_expired and (coordinator, mode) not in started:
                         started.add((coordinator, mode))
                         tasks.create_task(self._poll_forever(coordinator, ExecutionMode(mode), tasks))
-                await self._sleep(failures=0)
+                await (self._sleep(failures=0) if groups else self._sleep_while_idle())
 
     async def poll(self, coordinator: str, mode: ExecutionMode, tasks: asyncio.TaskGroup) -> None:
         """Ask a coordinator about all its expired holds, page by page, and apply each decision in a task of `tasks`.
@@ -264,9 +271,9 @@ class HoldResolver:
                 ActionCommand(action, transaction_id, operation, step=step, mode=mode, coordinator=coordinator)
             )
 
-    async def _list_groups(self) -> set[tuple[str, str]]:
+    async def _list_groups(self) -> Sequence[Any]:
         async with self._context.database.read() as connection:
-            return {(coordinator, mode) for coordinator, mode in await connection.execute(SELECT_GROUPS)}
+            return await connection.execute(SELECT_GROUPS)
 
     async def _list_expired(self, coordinator: str, mode: ExecutionMode, after: str) -> Sequence[str]:
         values = {"coordinator": coordinator, "mode": mode.value, "after": after, "limit": PAGE_SIZE}
@@ -277,3 +284,11 @@ class HoldResolver:
         interval_seconds = self._context.settings.hold_resolve_interval_seconds
         backoff_seconds = min(interval_seconds * 2 ** min(failures, 10), BACKOFF_SECONDS_MAX)
         await self._context.clock.sleep(max(interval_seconds, backoff_seconds))
+
+    async def _sleep_while_idle(self) -> None:
+        """Sleep longer, but not beyond the time at which a new hold with a default timeout could expire."""
+        settings = self._context.settings
+        interval_seconds = settings.hold_resolve_interval_seconds
+        timeout_seconds = min(settings.hold_timeout_seconds, settings.prepared_tx_resolve_after_seconds)
+        seconds = min(IDLE_INTERVAL_FACTOR * interval_seconds, timeout_seconds)
+        await self._context.clock.sleep(max(interval_seconds, seconds))

@@ -375,7 +375,11 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=5.0, gt=0, le=600, description="Interval between checks for unfinished calls to external systems."
     )
     hold_resolve_interval_seconds: float = Field(
-        default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
+        default=1,
+        gt=0,
+        le=600,
+        description="Interval between checks for expired holds and prepared transactions. It is up to five times as"
+        " long while the service has none.",
     )
     breakpoint_seconds: float = Field(
         default=0,

@@ -24,7 +24,7 @@ from dockyard.saga.log import (
     StoredSaga,
     status_after,
 )
-from dockyard.saga.log_entries import AnyLogEntry
+from dockyard.saga.log_entries import AnyLogEntry, UndoDecided
 from dockyard.telemetry.logs import get_logger
 
 # Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
@@ -47,42 +47,39 @@ INSERT_SAGAS = text(
     *bigint_arrays("owner_tokens"),
 )
 
-# Appends entries to many logs. An existing entry is left unchanged and is missing from the row count.
-INSERT_RECORDS = text(
+# Locks sagas, appends their entries, and updates the status and the owner of those in `changed_ids`. Returns the
+# previous owners for the fencing check, and the number of new entries: an existing entry is left unchanged.
+# It skips a locked saga, so that one lock delays no other saga's write. An ended saga sends no more commands, so its
+# sensitive fields are erased.
+APPEND_RECORDS = text(
     """
-    INSERT INTO saga_log (saga_id, seq, at, entry)
-    SELECT saga_id, seq, at, entry::jsonb
-      FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
-    ON CONFLICT DO NOTHING
+    WITH locked AS (
+        SELECT saga_id, owner_token FROM sagas WHERE saga_id = ANY(:locked_ids) FOR NO KEY UPDATE SKIP LOCKED
+    ), inserted AS (
+        INSERT INTO saga_log (saga_id, seq, at, entry)
+        SELECT saga_id, seq, at, entry::jsonb
+          FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
+         WHERE saga_id IN (SELECT saga_id FROM locked)
+        ON CONFLICT DO NOTHING
+        RETURNING seq
+    ), updated AS (
+        UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
+                         parked_reason = new.parked_reason, owner_token = new.owner_token,
+                         updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
+                         input = CASE new.status WHEN 'ended' THEN input - sensitive ELSE input END
+          FROM unnest(:changed_ids, :statuses, :outcomes, :reasons, :changed_at, :owner_tokens)
+               AS new (saga_id, status, outcome, parked_reason, at, owner_token)
+         WHERE sagas.saga_id = new.saga_id AND new.saga_id IN (SELECT saga_id FROM locked)
+    )
+    SELECT saga_id, owner_token, (SELECT count(*) FROM inserted) AS inserted_count FROM locked
     """
 ).bindparams(
-    *text_arrays("saga_ids", "entries"),
+    *text_arrays("locked_ids", "saga_ids", "entries", "changed_ids", "statuses", "outcomes", "reasons"),
     *integer_arrays("seqs"),
-    *timestamp_arrays("times"),
-)
-
-# Locks the sagas for the fencing check. It does not wait, so that one saga's lock delays no other saga's write.
-LOCK_OWNERS = text(
-    "SELECT saga_id, owner_token FROM sagas WHERE saga_id = ANY(:saga_ids) FOR NO KEY UPDATE SKIP LOCKED"
-).bindparams(*text_arrays("saga_ids"))
-SELECT_EXISTING = text("SELECT saga_id FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
-
-# Updates the status and the owner. An ended saga sends no more commands, so its sensitive fields are erased.
-SET_STATUS = text(
-    """
-    UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
-                     parked_reason = new.parked_reason, owner_token = new.owner_token,
-                     updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
-                     input = CASE new.status WHEN 'ended' THEN input - sensitive ELSE input END
-      FROM unnest(:saga_ids, :statuses, :outcomes, :reasons, :times, :owner_tokens)
-           AS new (saga_id, status, outcome, parked_reason, at, owner_token)
-     WHERE sagas.saga_id = new.saga_id
-    """
-).bindparams(
-    *text_arrays("saga_ids", "statuses", "outcomes", "reasons"),
-    *timestamp_arrays("times"),
+    *timestamp_arrays("times", "changed_at"),
     *bigint_arrays("owner_tokens"),
 )
+SELECT_EXISTING = text("SELECT saga_id FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
 
 # Returns the sagas whose log already has a different entry with one of these sequence numbers.
 SELECT_CONFLICTS = text(
@@ -94,10 +91,9 @@ SELECT_CONFLICTS = text(
     """
 ).bindparams(*text_arrays("saga_ids", "entries"), *integer_arrays("seqs"), *timestamp_arrays("times"))
 
-# Returns the given sagas that have decided to compensate.
-SELECT_COMPENSATING = text(
-    "SELECT DISTINCT saga_id FROM saga_log WHERE saga_id = ANY(:saga_ids) AND entry->>'type' = 'UndoDecided'"
-).bindparams(*text_arrays("saga_ids"))
+IS_COMPENSATING = text(
+    "SELECT EXISTS (SELECT FROM saga_log WHERE saga_id = :saga_id AND entry->>'type' = 'UndoDecided')"
+)
 
 # Uses the partial index `sagas_unfinished`.
 SELECT_UNFINISHED = text(
@@ -151,22 +147,24 @@ async def append_records(connection: Connection, appends: Sequence[LogAppendRequ
 
     Raises:
         LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.
-        LogBusyError: If another transaction has locked a saga.
+        LogBusyError: If another transaction has locked a saga. The caller must roll back.
     """
-    await _lock_as_owner(connection, appends)
-    columns = _record_columns(appends)
-    if await connection.count(INSERT_RECORDS, columns) < len(columns["seqs"]):
+    records, statuses = _record_columns(appends), await _status_columns(connection, appends)
+    saga_ids = [log_append.saga_id for log_append in appends]
+    rows = await connection.execute(APPEND_RECORDS, {"locked_ids": saga_ids, **records, **statuses})
+    await _require_ownership(connection, appends, {row.saga_id: row.owner_token for row in rows})
+    if rows and rows[0].inserted_count < len(records["seqs"]):
         # Rare: this is a retry after an in-doubt commit, or another replica has written to the log.
-        conflicts = (await connection.execute(SELECT_CONFLICTS, columns)).column()
+        conflicts = (await connection.execute(SELECT_CONFLICTS, records)).column()
         if conflicts:
             raise LogConflictError(conflicts)
-    await _set_status(connection, appends)
 
 
-async def _lock_as_owner(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
-    """Lock the sagas, and check that the writer still owns them. Takeovers and operators' writes need no ownership."""
+async def _require_ownership(
+    connection: Connection, appends: Sequence[LogAppendRequest], owners: Mapping[str, int]
+) -> None:
+    """Check that the writer has locked the sagas and owned them. Takeovers and operators' writes need no ownership."""
     saga_ids = [log_append.saga_id for log_append in appends]
-    owners = dict(map(tuple, await connection.execute(LOCK_OWNERS, {"saga_ids": saga_ids})))
     if (skipped := [saga_id for saga_id in saga_ids if saga_id not in owners]) and (
         busy := (await connection.execute(SELECT_EXISTING, {"saga_ids": skipped})).column()
     ):
@@ -190,39 +188,30 @@ def _record_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]
     }
 
 
-async def _set_status(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
+async def _status_columns(connection: Connection, appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
+    """Return the parameters of `APPEND_RECORDS` for the sagas whose status or owner changes."""
     changed = [
-        (log_append.saga_id, *(status or (None, "", "")), log_append.records[-1].at, log_append.owner_token)
+        (log_append, *(status or (None, "", "")))
         for log_append in appends
         if (status := status_after(log_append.records)) is not None or log_append.is_takeover
     ]
-    if changed:
-        saga_ids, statuses, outcomes, reasons, times, owner_tokens = map(list, zip(*changed, strict=True))
-        if RESUMED in statuses:
-            statuses = await _resolve_resumed_statuses(connection, saga_ids, statuses)
-        await connection.execute(
-            SET_STATUS,
-            {
-                "saga_ids": saga_ids,
-                "statuses": statuses,
-                "outcomes": outcomes,
-                "reasons": reasons,
-                "times": times,
-                "owner_tokens": owner_tokens,
-            },
-        )
+    return {
+        "changed_ids": [log_append.saga_id for log_append, *_ in changed],
+        "statuses": [
+            await _load_status_before_parking(connection, log_append) if status == RESUMED else status
+            for log_append, status, _, _ in changed
+        ],
+        "outcomes": [outcome for _, _, outcome, _ in changed],
+        "reasons": [reason for _, _, _, reason in changed],
+        "changed_at": [log_append.records[-1].at for log_append, *_ in changed],
+        "owner_tokens": [log_append.owner_token for log_append, *_ in changed],
+    }
 
 
-async def _resolve_resumed_statuses(
-    connection: Connection, saga_ids: list[str], statuses: list[str | None]
-) -> list[str | None]:
-    """Replace the placeholder status `RESUMED` with each saga's status before parking: running or compensating."""
-    resumed = [saga_id for saga_id, status in zip(saga_ids, statuses, strict=True) if status == RESUMED]
-    compensating = set((await connection.execute(SELECT_COMPENSATING, {"saga_ids": resumed})).column())
-    return [
-        status if status != RESUMED else COMPENSATING if saga_id in compensating else RUNNING
-        for saga_id, status in zip(saga_ids, statuses, strict=True)
-    ]
+async def _load_status_before_parking(connection: Connection, log_append: LogAppendRequest) -> str:
+    has_decided = any(isinstance(record.entry, UndoDecided) for record in log_append.records)
+    is_compensating = has_decided or await connection.scalar(IS_COMPENSATING, {"saga_id": log_append.saga_id})
+    return COMPENSATING if is_compensating else RUNNING
 
 
 class PostgresSagaLog:

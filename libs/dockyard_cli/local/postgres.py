@@ -39,7 +39,9 @@ SETTINGS = {
     "checkpoint_timeout": "15min",
     # All statements are short, so compiling one would cost more than running it.
     "jit": "off",
-    # Query plans do not depend on detailed statistics (ADR 29), and collecting them occupies a core for seconds.
+    # The usual value for SSDs. With the default of 4, PostgreSQL scans tables of a few thousand rows for a dozen keys.
+    "random_page_cost": "1.1",
+    # Lookups by key need no detailed statistics (ADR 64), and collecting them occupies a core for seconds.
     "default_statistics_target": "10",
     "log_line_prefix": "%m [%p] %d ",
 }

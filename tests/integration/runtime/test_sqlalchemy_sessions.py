@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import func, select, text
 from sqlalchemy.dialects.postgresql import JSONB
-from sqlalchemy.exc import IntegrityError
+from sqlalchemy.exc import DBAPIError, IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
@@ -20,12 +20,6 @@ from tests.transaction_rollback import rolled_back
 
 ADD = text("INSERT INTO lamps VALUES (:id, '{}')")
 IDS = text("SELECT id FROM lamps ORDER BY id")
-PLANNER = text(
-    "SELECT current_setting('enable_seqscan'), current_setting('enable_hashjoin'),"
-    " current_setting('enable_mergejoin'), current_setting('plan_cache_mode')"
-)
-DEFAULT_PLANNER = ("on", "on", "on", "auto")
-TUNED_PLANNER = ("off", "off", "off", "force_generic_plan")
 
 
 class OrmBase(DeclarativeBase):
@@ -116,32 +110,53 @@ async def test_a_savepoint_undoes_only_its_block(database: Database, use_session
     assert await committed_ids(database) == [1, 3]
 
 
-async def test_planner_settings_apply_only_to_fixed_statements(database: Database) -> None:
+async def test_the_session_can_query_after_its_rollback_but_commits_nothing(database: Database) -> None:
+    async def recover_with_a_rollback() -> None:
+        async with database.transaction() as connection:
+            session = connection.session
+            await connection.execute(ADD, {"id": 1})
+            with suppress(IntegrityError):
+                await session.execute(ADD, {"id": 1})
+            await session.rollback()
+            assert (await session.execute(IDS)).all() == []
+            await session.execute(ADD, {"id": 2})
+
+    with pytest.raises(RuntimeError, match="rolled back"):
+        await recover_with_a_rollback()
+    assert await committed_ids(database) == []
+
+
+async def test_a_session_that_retries_on_a_lost_connection_commits_nothing(database: Database) -> None:
+    async def retry_after_the_loss() -> None:
+        async with database.transaction() as connection:
+            session = connection.session
+            with suppress(DBAPIError):
+                await session.execute(text("SELECT pg_terminate_backend(pg_backend_pid())"))
+            await session.rollback()
+            await session.execute(ADD, {"id": 1})
+
+    with pytest.raises(UnavailableError):
+        await retry_after_the_loss()
+    assert await committed_ids(database) == []
+
+
+async def test_the_sessions_connection_cannot_commit_by_itself(database: Database) -> None:
+    async def commit_early() -> None:
+        async with database.transaction() as connection:
+            await connection.session.execute(ADD, {"id": 1})
+            await (await connection.session.connection()).commit()
+
+    with pytest.raises(RuntimeError, match="has ended"):
+        await commit_early()
+    assert await committed_ids(database) == []
+
+
+async def test_the_engine_has_transactions_on_a_connection_that_a_session_has_used(database: Database) -> None:
     async with database.transaction() as connection:
-        for _ in range(2):
-            assert tuple((await connection.execute(PLANNER)).one()) == TUNED_PLANNER
-            assert (await connection.session.execute(PLANNER)).one() == DEFAULT_PLANNER
-        await connection.execute(IDS)
+        await connection.session.execute(IDS)
     async with AsyncSession(database.engine) as report:
-        assert (await report.execute(PLANNER)).one() == DEFAULT_PLANNER
-
-
-@pytest.mark.parametrize("is_session_before", [False, True])
-@pytest.mark.parametrize("is_session_after", [False, True])
-async def test_planner_settings_are_correct_after_a_rollback_to_a_savepoint(
-    database: Database, is_session_before: bool, is_session_after: bool
-) -> None:
-    async with database.transaction() as connection:
-
-        async def read_settings(use_session: bool) -> tuple[str, ...]:
-            return tuple((await (connection.session.execute if use_session else connection.execute)(PLANNER)).one())
-
-        await read_settings(is_session_before)
-        with suppress(LookupError):
-            async with connection.savepoint():
-                await read_settings(not is_session_before)
-                raise LookupError
-        assert await read_settings(is_session_after) == (DEFAULT_PLANNER if is_session_after else TUNED_PLANNER)
+        await report.execute(ADD, {"id": 1})
+    assert await committed_ids(database) == []
 
 
 async def test_a_connection_lost_under_the_session_is_unavailable(database: Database) -> None:

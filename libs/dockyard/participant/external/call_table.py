@@ -23,7 +23,7 @@ from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
 
 _COLUMNS = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
-# The first condition is redundant. Without it, a plan made while a table is small may scan its whole index.
+# The first condition is redundant. Without it, a table whose statistics say that it is empty may be read in full.
 _IN_STEPS = """
     transaction_id = ANY(:transaction_ids)
     AND (transaction_id, step) IN (SELECT * FROM unnest(:transaction_ids, :steps))
@@ -33,6 +33,14 @@ LOCK_STEPS = text(
     f"""
     SELECT FROM barrier WHERE {_IN_STEPS} AND operation = 'do' ORDER BY transaction_id, step FOR UPDATE
     """  # Only constants are interpolated.
+).bindparams(*text_arrays("transaction_ids", "steps"))
+# Locks the steps that have unfinished calls. Locking the calls too omits those that the step's last owner has deleted.
+LOCK_UNFINISHED = text(
+    f"""
+    SELECT transaction_id, step, calls.operation
+      FROM barrier JOIN external_calls AS calls USING (transaction_id, step)
+     WHERE {_IN_STEPS} AND barrier.operation = 'do' ORDER BY transaction_id, step FOR UPDATE OF barrier, calls
+    """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # Omits the row with which a compensation blocks an action that never ran.
 SELECT_RECORDS = text(
@@ -143,9 +151,9 @@ async def load_steps(connection: Connection, commands: Sequence[ActionCommand]) 
     return steps
 
 
-async def find_unfinished(connection: Connection, commands: Sequence[ActionCommand]) -> set[BarrierKey]:
-    """Return the keys of the unfinished calls of the commands' steps."""
-    rows = await connection.execute(SELECT_CALLS, step_columns(commands))
+async def lock_unfinished(connection: Connection, commands: Sequence[ActionCommand]) -> set[BarrierKey]:
+    """Lock those of the commands' steps that have unfinished calls, and return the keys of these calls."""
+    rows = await connection.execute(LOCK_UNFINISHED, step_columns(commands))
     return {BarrierKey(row[0], row[1], Operation(row[2])) for row in rows}
 
 

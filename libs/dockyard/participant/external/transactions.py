@@ -88,8 +88,7 @@ class CallRecorder:
     async def finish(self, unit: UnitOfWork, completed: Sequence[CompletedCall]) -> list[Outcome]:
         """Store the results of calls. A command that another process has finished meanwhile keeps its result."""
         commands = [item.call.command for item in completed]
-        await call_table.lock_steps(unit.connection, commands)
-        unfinished = await call_table.find_unfinished(unit.connection, commands)
+        unfinished = await call_table.lock_unfinished(unit.connection, commands)
         late = [command for command in commands if command.key not in unfinished]
         steps = await call_table.load_steps(unit.connection, late)
         outcomes: dict[ActionCommand, Outcome] = {
