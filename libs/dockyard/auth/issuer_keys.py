@@ -3,8 +3,8 @@
 import asyncio
 import json
 import math
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import httpx
@@ -13,6 +13,8 @@ from joserfc.jwk import Key, import_key
 
 from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import Clock
+from dockyard.runtime.outbound_proxy import proxy_for
+from dockyard.runtime.settings import AuthSettings
 from dockyard.runtime.single_flight import SingleFlight
 from dockyard.runtime.url_validation import is_secure_url
 from dockyard.telemetry.logs import get_logger
@@ -129,3 +131,16 @@ def _parse_key_set(document: Mapping[str, Any]) -> Mapping[str, Key]:
     if not keys:
         raise ValueError("the key set has no public signing key with a `kid`")
     return keys
+
+
+@asynccontextmanager
+async def open_issuer_keys(settings: AuthSettings, clock: Clock) -> AsyncIterator[IssuerKeys]:
+    """Open the keys of a service's issuer, with an HTTP client of their own."""
+    issuer, jwks_url = settings.auth_issuer, settings.auth_jwks_url
+    transport = httpx.AsyncHTTPTransport(proxy=proxy_for(jwks_url or issuer))
+    async with httpx.AsyncClient(transport=transport, trust_env=False) as http:
+        keys = IssuerKeys(http, issuer, jwks_url, settings.auth_keys_cooldown_seconds, clock)
+        try:
+            yield keys
+        finally:
+            await keys.drain()

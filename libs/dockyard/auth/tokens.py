@@ -5,18 +5,15 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-import httpx
 from joserfc import jws, jwt
 from joserfc.errors import ClaimError, ExpiredTokenError, JoseError
 from joserfc.jwk import ECKey, Key
 
 from dockyard.auth import development
-from dockyard.auth.issuer_keys import IssuerKeys
 from dockyard.errors import StartupError, UnauthenticatedError
 from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.caller import Caller
 from dockyard.runtime.clock import Clock
-from dockyard.runtime.outbound_proxy import proxy_for
 from dockyard.runtime.settings import AuthSettings, split_list
 from dockyard.validation import SUBJECT
 
@@ -118,6 +115,8 @@ async def open_verifier(
     if not settings.auth_issuer:
         yield _create_development_verifier(settings.auth_development_key, clock)
         return
+    from dockyard.auth.issuer_keys import open_issuer_keys  # noqa: PLC0415  (loads httpx)
+
     policy = TokenPolicy(
         settings.auth_issuer,
         settings.auth_audience,
@@ -126,14 +125,9 @@ async def open_verifier(
         settings.auth_subject_claim,
         settings.auth_scope_claim,
     )
-    transport = httpx.AsyncHTTPTransport(proxy=proxy_for(settings.auth_jwks_url or policy.issuer))
-    async with httpx.AsyncClient(transport=transport, trust_env=False) as http:
-        keys = IssuerKeys(http, policy.issuer, settings.auth_jwks_url, settings.auth_keys_cooldown_seconds, clock)
+    async with open_issuer_keys(settings, clock) as keys:
         add_task(keys.run)
-        try:
-            yield TokenVerifier(policy, keys.get, clock)
-        finally:
-            await keys.drain()
+        yield TokenVerifier(policy, keys.get, clock)
 
 
 def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:

@@ -7,7 +7,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-import httpx
 import tenacity
 from msgspec.structs import replace
 from opentelemetry import trace
@@ -90,7 +89,7 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
             with attempt, use_request_context(context):
                 try:
                     return await work()
-                except (InDoubtError, httpx.HTTPError) as error:
+                except Exception as error:
                     in_doubt |= isinstance(as_failure(error), InDoubtError)
                     raise
     except UnavailableError as error:

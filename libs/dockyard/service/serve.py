@@ -27,7 +27,6 @@ from fastapi import FastAPI
 from opentelemetry import trace
 from sqlalchemy import MetaData
 
-from dockyard.db.schema import create_revision, migrate, require_migrations
 from dockyard.errors import DockyardError, StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime import failpoints
@@ -152,6 +151,8 @@ def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
 
 
 async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
+    from dockyard.db.schema import create_revision  # noqa: PLC0415  (loads Alembic)
+
     if service.metadata is None or service.migrations is None:
         raise InvalidSettingsError("to generate a migration, pass `metadata` and `migrations` to `Service`")
     path = await create_revision(load_database_url(service.settings), service.metadata, service.migrations, message)
@@ -171,6 +172,8 @@ def _start(service: ServiceDefinition[S]) -> int:
 
 
 async def _migrate(service: ServiceDefinition[S], url: str) -> None:
+    from dockyard.db.schema import migrate, require_migrations  # noqa: PLC0415  (loads Alembic)
+
     require_migrations(service.name, service.migrations)
     await migrate(url, service.migrations)
 

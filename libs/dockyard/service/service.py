@@ -6,9 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hash
 from contextlib import asynccontextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Generic, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
-import httpx
 import typing_extensions
 from fastapi import APIRouter
 from sqlalchemy import MetaData
@@ -19,7 +18,6 @@ from dockyard.auth.tokens import open_verifier
 from dockyard.choreography.declarations import Rule, get_publications
 from dockyard.choreography.runner import RuleRunner
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
-from dockyard.db.schema import check_schema, require_migrations
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate
@@ -59,7 +57,6 @@ from dockyard.resilience.admission_http import (
     get_admission_controller,
 )
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.resilience.http_client import ResilientHttpClient
 from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.clock import Clock, SystemClock
@@ -77,6 +74,9 @@ from dockyard.service.serve import ServiceComponents, ServiceDefinition, exit_if
 from dockyard.transaction import Transaction
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
 from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
+
+if TYPE_CHECKING:
+    import httpx
 
 S = typing_extensions.TypeVar("S", bound=ServiceSettings, default=ServiceSettings)
 T = TypeVar("T")
@@ -555,15 +555,16 @@ class Service(Generic[S]):
     def _has_group_commit(self, action: str) -> bool:
         return action in self._actions and self._actions[action].options.group_commit
 
-    def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
+    def http_client(self, peer: str, **options: Any) -> "Resource[httpx.AsyncClient]":
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
 
         Args:
             peer: The name under which the settings' `peers` hold the base URL.
             **options: Passed to `dockyard.resilience.ResilientHttpClient`, for example `timeout` and `headers`.
         """
+        from dockyard.resilience.http_client import ResilientHttpClient  # noqa: PLC0415  (loads httpx and aiohttp)
 
-        async def open_client(context: ServiceContext) -> AsyncIterator[httpx.AsyncClient]:
+        async def open_client(context: ServiceContext) -> AsyncIterator[ResilientHttpClient]:
             policy = context.safeguards.call_policy(peer, context.clock)
             seconds = context.settings.breakpoint_seconds
             longer_timeouts: dict[str, Any] = {"timeout": seconds, "deadline_seconds": seconds} if seconds else {}
@@ -657,6 +658,8 @@ class Service(Generic[S]):
 
     @asynccontextmanager
     async def _open(self, settings: S, clock: Clock, safeguards: SafeguardFactories) -> AsyncIterator[ServiceContext]:
+        from dockyard.db.schema import check_schema, require_migrations  # noqa: PLC0415  (loads Alembic)
+
         if self._context is not None:
             raise RuntimeError(f"the service {self.name} is already running in this process")
         try:
