@@ -34,6 +34,13 @@ def register(component: str, get_lag: LagFunction) -> None:
     metrics.LAG_SECONDS.labels(component).set_function(get_lag)
 
 
+def clear() -> None:
+    """Forget all components. A forked process calls this, because it does not run those of its parent."""
+    _lag_functions.clear()
+    _reported_lags.clear()
+    metrics.LAG_SECONDS.clear()
+
+
 def reported_lags() -> Mapping[str, float]:
     """Return a live mapping of each background component to the lag in seconds that it last reported.
 

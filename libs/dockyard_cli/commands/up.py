@@ -100,6 +100,7 @@ def up(  # noqa: PLR0913, PLR0917  (one parameter per option)
         options,
         port_offset=port_offset,
         console=True,
+        fork_at_startup=True,
         liveness_timeout_seconds=liveness_timeout,
         replicas=_parse_replicas(replicas, options.system),
         high_availability={} if ha else None,

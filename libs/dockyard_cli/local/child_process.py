@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from dockyard_cli.local.forked_module import preload_framework, run_module_and_exit
+from dockyard_cli.local.forked_module import run_module_and_exit
 from dockyard_cli.local.os_user import OsUser
 
 PR_SET_PDEATHSIG = 1
@@ -42,7 +42,6 @@ def start_child(command: ChildProcessCommand) -> subprocess.Popen[bytes]:
     """
     user, hook = command.user, _parent_death_hook(command.parent_death_signal)
     if command.fork and hook is not None:
-        preload_framework()
         hook = partial(_run_forked, command, hook)
     with _open_log(command.log) as output:
         process = subprocess.Popen(

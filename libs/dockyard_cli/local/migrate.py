@@ -8,12 +8,14 @@ import asyncio
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local.forked_module import run_module_and_exit
 from dockyard_cli.system import System
 
 CHILD_MODULE = "dockyard_cli.local.run_migrations"
@@ -31,7 +33,12 @@ class MigrationTask:
 
 
 async def migrate_all(
-    system: System, urls: Mapping[str, str], report: Callable[[str], None], home: Path | None = None
+    system: System,
+    urls: Mapping[str, str],
+    report: Callable[[str], None],
+    home: Path | None = None,
+    *,
+    fork: bool = False,
 ) -> None:
     """Run the pending schema migrations on each service database in `urls`.
 
@@ -41,13 +48,16 @@ async def migrate_all(
         report: Called with a progress message that names the migrated services, if there are any.
         home: The data directory to name in the error message if its databases cannot be migrated. None if the
             databases are stored elsewhere.
+        fork: True to fork the child from this process, instead of starting a new interpreter.
 
     Raises:
         HostEnvironmentError: If a service cannot be imported or its database cannot be migrated.
     """
     pipe = asyncio.subprocess.PIPE
+    argv, environ = [sys.executable, "-P", "-m", CHILD_MODULE], environ_without_token()
+    hook = partial(run_module_and_exit, [CHILD_MODULE], environ) if fork else None
     child = await asyncio.create_subprocess_exec(
-        sys.executable, "-P", "-m", CHILD_MODULE, stdin=pipe, stdout=pipe, stderr=pipe, env=environ_without_token()
+        *argv, stdin=pipe, stdout=pipe, stderr=pipe, env=environ, preexec_fn=hook
     )
     try:
         output, errors = await child.communicate(

@@ -34,6 +34,8 @@ class PlatformOptions:
         liveness_timeout_seconds: Time after which an unresponsive process is restarted.
         fast_restarts: For tests that crash services often: restart a process without backoff, and on Linux fork each
             service from an interpreter that has already imported the framework.
+        fork_at_startup: True to fork the services on Linux as with `fast_restarts`, but only while the platform starts.
+            A restart runs a new interpreter, which loads the current code of the framework.
         provision_only: True to set up only servers and databases. The caller starts the services.
         migrate: False to leave the schemas of the databases as they are.
         development: For `dockyard dev`: each service migrates its own database and records the files that it imports.
@@ -59,6 +61,7 @@ class PlatformOptions:
     console: bool = False
     liveness_timeout_seconds: float = LIVENESS_TIMEOUT_SECONDS
     fast_restarts: bool = False
+    fork_at_startup: bool = False
     provision_only: bool = False
     migrate: bool = True
     development: bool = False

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
-from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard_cli.credentials import load_issuer
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import POSTGRES_URL_ENV, PlatformOptions
@@ -63,6 +62,9 @@ def check_topology(
 
 async def check_redis(url: str, namespace: str) -> None:
     """Check that the services can use an external Redis, and raise `HostEnvironmentError` if they cannot."""
+    # Imported lazily, because it would take a third of the import time of `dockyard up`.
+    from dockyard.messaging.redis_streams import RedisStreamsBroker  # noqa: PLC0415
+
     try:
         broker = RedisStreamsBroker.open(url, namespace)
         try:

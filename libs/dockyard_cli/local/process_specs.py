@@ -193,7 +193,9 @@ def traces_spec(home: PlatformHomeDirectory, port: int) -> SupervisedProcessSpec
     )
 
 
-def console_spec(home: PlatformHomeDirectory, system: System, port: int) -> SupervisedProcessSpec:
+def console_spec(
+    home: PlatformHomeDirectory, system: System, port: int, should_fork: Callable[[], bool]
+) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping the web console."""
     environ = {FILE_ENV: str(Path(system.root, FILE_NAME)), "DOCKYARD_CONSOLE_PORT": str(port)}
 
@@ -205,6 +207,7 @@ def console_spec(home: PlatformHomeDirectory, system: System, port: int) -> Supe
                 parent_death_signal=signal.SIGKILL,
                 environ=inherited_environ(os.environ) | environ,
                 directory=home.path,
+                fork=should_fork(),
             )
         )
 
@@ -233,14 +236,14 @@ def service_spec(
     processes: int = 1,
     entry_point: Sequence[str] = (),
     *,
-    fork: bool = False,
+    should_fork: Callable[[], bool] = lambda: False,
     development: bool = False,
 ) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
 
-    `environ` is called at every start to get the environment variables. `processes` is the number of service processes
-    that start concurrently, and scales the readiness timeout because they share the CPU. For `entry_point`, `fork` and
-    `development`, see `PlatformOptions`.
+    `environ` and `should_fork` are called at every start. `processes` is the number of service processes that start
+    concurrently, and scales the readiness timeout because they share the CPU. For `entry_point` and `development`, see
+    `PlatformOptions`.
     """
     if entry_point:
         module = [*entry_point, service.package]
@@ -253,6 +256,8 @@ def service_spec(
         f"{service.env_prefix}SHUTDOWN_DELAY_SECONDS": str(SHUTDOWN_DELAY_SECONDS),
         f"{service.env_prefix}DRAIN_SECONDS": str(DRAIN_SECONDS),
     }
+    # The interpreter and the libraries may read other variables only once, which the supervisor has already done.
+    can_fork = all(variable.startswith(service.env_prefix) for variable in service.environ)
 
     def spawn() -> Process:
         return start_child(
@@ -263,7 +268,7 @@ def service_spec(
                 parent_death_signal=signal.SIGKILL,
                 environ=rolling_environ | dict(service.environ) | inherited_environ(os.environ) | dict(environ()),
                 directory=home.path,
-                fork=fork,
+                fork=can_fork and should_fork(),
             )
         )
 
@@ -285,7 +290,7 @@ def service_spec(
         drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
         ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / PROCESSES_PER_READY_TIMEOUT),
         retries_failed_start=not development,
-        # The services spend seconds on imports. Polling more often would only compete with them for CPU.
+        # The services spend their start on imports. Polling more often would only compete with them for CPU.
         ready_poll_seconds=0.05,
     )
 

@@ -1,6 +1,7 @@
 """The child process of `dockyard_cli.local.migrate`, which imports the services and migrates their databases."""
 
 import asyncio
+import gc
 import sys
 import traceback
 from pathlib import Path
@@ -10,6 +11,8 @@ import msgspec
 from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
 from dockyard_cli.local.migrate import MIGRATED_MARKER, MigrationTask
 from dockyard_cli.system import System, SystemFileError
+
+GC_THRESHOLD = 1_000_000
 
 
 def find_migrations(system: System, name: str) -> Path | None:
@@ -50,6 +53,8 @@ def describe_error(error: Exception, system: System) -> str:
 
 
 def _main() -> None:
+    # This process is short-lived, and its imports create almost no garbage.
+    gc.set_threshold(GC_THRESHOLD)
     task = msgspec.json.decode(sys.stdin.buffer.read(), type=MigrationTask)
     # Coordinators go first: only they can resolve the prepared transactions that lock their participants' tables.
     for name in (name for group in task.system.callers_first() for name in group if name in task.urls):

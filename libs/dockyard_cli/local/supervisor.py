@@ -11,6 +11,7 @@ crashes and disk errors: it keeps its state in memory and retries saving it. See
 import asyncio
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -26,6 +27,7 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import control_requests, logfiles, orphans, state
 from dockyard_cli.local.database_cluster import load_cluster
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
+from dockyard_cli.local.forked_module import preload_framework
 from dockyard_cli.local.migrate import migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -196,7 +198,7 @@ class Supervisor:
         persistent = self._state.persistent
         port = self._reservations.reserve_or_pick(persistent.console_port or CONSOLE_PORT + persistent.port_offset)
         self._update_state(replace(self._state, persistent=replace(persistent, console_port=port)))
-        return self._start_monitor(group, console_spec(self._home, self._system, port))
+        return self._start_monitor(group, console_spec(self._home, self._system, port, self._should_fork))
 
     def _check_home_matches_system(self) -> None:
         previous = self._state.system
@@ -240,6 +242,10 @@ class Supervisor:
         if options.store_traces:
             otlp_endpoint = traces_endpoint(persistent)
             monitors.append(self._start_monitor(group, traces_spec(self._home, persistent.traces_port)))
+        if self._should_fork():
+            # Yield to the event loop, so that the servers start while the imports block it.
+            await asyncio.sleep(0)
+            preload_framework()
         for monitor in monitors:
             await monitor.wait_first_ready()
         self._update_state(
@@ -284,7 +290,8 @@ class Supervisor:
             admin_url = postgres_config(self._home, persistent, len(self._names)).admin_url
             urls |= await provision_databases(admin_url, [spec for spec in specs if spec.service in outside])
         if self._options.migrate and not self._options.development:
-            await migrate_all(self._system, urls, self._report, None if self._options.postgres_url else self._home.path)
+            home = None if self._options.postgres_url else self._home.path
+            await migrate_all(self._system, urls, self._report, home, fork=self._should_fork())
         self._update_state(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
@@ -302,7 +309,7 @@ class Supervisor:
                     partial(self._next_environ, name),
                     len(self._names),
                     self._options.entry_points.get(service_name(name), ()),
-                    fork=self._options.fast_restarts,
+                    should_fork=self._should_fork,
                     development=self._options.development,
                 ),
             )
@@ -313,6 +320,10 @@ class Supervisor:
                 self._on_change(monitor.name, RecordedProcessState("starting"))
             else:
                 await monitor.wait_first_ready()
+
+    def _should_fork(self) -> bool:
+        is_wanted = self._options.fast_restarts or (self._options.fork_at_startup and self._state.phase == "starting")
+        return is_wanted and sys.platform == "linux"
 
     def _next_environ(self, name: str) -> dict[str, str]:
         """Return the environment for the next start of a service process, and clear its one-time variables."""

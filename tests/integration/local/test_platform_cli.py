@@ -10,17 +10,23 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 
+from dockyard.auth import OPERATOR
 from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
 from tests import forked_module_runner
 from tests.conftest import private_port_offset
 from tests.examples.travel_copy import TRAVEL
 from tests.shop_system import SHOP
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 DOCKYARD = (sys.executable, "-m", "dockyard_cli")
 COMMAND_TIMEOUT_SECONDS = 120
@@ -91,6 +97,15 @@ def test_up_status_logs_and_down_lifecycle(home: Path) -> None:
     output = run_cli("status", *home_args).stdout
     assert "up in" in output and "postgres" in output
 
+    platform = LocalPlatform.open(home)
+    metrics = httpx.get(
+        f"{platform.admin_urls['order']}/metrics",
+        headers=platform.auth_headers("ada", OPERATOR),
+        timeout=WAIT_TIMEOUT_SECONDS,
+    ).text
+    assert "dockyard_background_task_restarts_total{" in metrics
+    assert "rotate_logs" not in metrics, "a forked service must not report the supervisor's tasks"
+
     lines = run_cli("logs", "order", "--json", *home_args).stdout.splitlines()
     assert "ready" in {json.loads(line)["message"] for line in lines}
     assert " INFO ready http_port=" in run_cli("logs", "order", *home_args).stdout
@@ -101,6 +116,25 @@ def test_up_status_logs_and_down_lifecycle(home: Path) -> None:
     assert not any(map(is_alive, running))
     assert not run_json("down", *home_args)["was_up"]
     assert run_cli("status", *home_args).returncode == 1
+
+
+def read_command_line(pid: int) -> bytes:
+    return Path(f"/proc/{pid}/cmdline").read_bytes()
+
+
+@pytest.mark.sweep
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: reads /proc")
+def test_only_first_starts_without_an_own_environment_are_forked(home: Path) -> None:
+    services = {**SHOP.services, "cart": replace(SHOP.services["cart"], environ={"PYTHONHASHSEED": "1"})}
+    system = replace(SHOP, services=services)
+    platform = LocalPlatform.open(home)
+    platform.up(PlatformOptions(private_port_offset(), ("psp", "cart"), fork_at_startup=True, system=system))
+    try:
+        assert b"detached_supervisor" in read_command_line(platform.pid("psp"))
+        assert read_command_line(platform.pid("cart")).endswith(b"dockyard\0cart\0")
+        assert read_command_line(platform.restart("psp")).endswith(b"dockyard\0psp\0")
+    finally:
+        platform.down()
 
 
 @contextmanager
