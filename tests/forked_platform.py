@@ -72,7 +72,7 @@ class _ForkingPopen(subprocess.Popen[bytes]):
 
     def __init__(self, argv: Sequence[str], **options: Any) -> None:
         if [*argv[:3]] == [sys.executable, "-P", "-m"]:
-            prepare = options.pop("preexec_fn", lambda: None)
+            prepare = options.pop("preexec_fn", None) or (lambda: None)
 
             def run_in_child() -> NoReturn:
                 prepare()

@@ -36,6 +36,7 @@ context.set_forkserver_preload(
         "dockyard_cli.cli",
         # The services import these lazily.
         "cryptography.hazmat.primitives.asymmetric.rsa",
+        "dockyard.db.schema",
         "pydantic.v1",
         "opentelemetry.exporter.otlp.proto.grpc.trace_exporter",
         "tests.gc_freeze",
