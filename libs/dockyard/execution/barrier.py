@@ -23,6 +23,8 @@ from dockyard.validation import KEYWORD, TRANSACTION_ID
 
 # Separates the idempotency records of sagas' local steps from those of the service's own actions and commands.
 LOCAL_STEP_PREFIX = "saga:"
+# Starts a transaction id that is a client's idempotency key. Its records are purged by age, without a watermark.
+CLIENT_KEY_PREFIX = "key:"
 
 
 class Operation(StrEnum):
@@ -246,6 +248,7 @@ def _evaluate_undo(
         if own_row.result is not None:
             return DuplicateVerdict(own_row.result)
         may_be_purged = own_row.may_be_purged
+    may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)
     if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
         return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()
     assert do_row is not None, f"the barrier row of the action of {request.key} was neither inserted nor found"

@@ -11,6 +11,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.errors import RequestInProgressError
 from dockyard.execution.barrier import (
+    CLIENT_KEY_PREFIX,
     BarrierClaimRequest,
     BarrierKey,
     BarrierVerdict,
@@ -231,7 +232,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
 
 def key_transaction_id(key: str) -> str:
     """Return the transaction id under which a client's idempotency key is recorded."""
-    return f"key:{key}"
+    return CLIENT_KEY_PREFIX + key
 
 
 def key_claim_request(key: str, operation: str, fingerprint: Fingerprint) -> BarrierClaimRequest:

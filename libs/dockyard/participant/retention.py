@@ -70,8 +70,7 @@ SELECT_OLD_COORDINATED = text(
 )
 # Scans the next old keys after `:after`, and returns the number deleted and the age that the scan has reached.
 #
-# An action without a transaction id uses its idempotency key as one. Such a key is retained: the action can still be
-# compensated under that id, and even after a rejection the service's tables or an outside system may know the id.
+# An action without a transaction id uses its idempotency key as one. Its rows are left to `DELETE_OLD_ACTION_KEYS`.
 # The keys of `:checked_commands` are left to the next two statements.
 DELETE_OLD_KEYS = text(
     """
@@ -84,7 +83,9 @@ DELETE_OLD_KEYS = text(
         SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
          WHERE step <> ALL(:checked_commands) AND NOT EXISTS (
                SELECT FROM barrier AS done
-                WHERE done.transaction_id = barrier.transaction_id AND done.inserted_by = 'do' AND done.action <> '')
+                WHERE (done.transaction_id, done.step) = (barrier.transaction_id, barrier.step)
+                  AND done.inserted_by = 'do' AND done.action <> '')
+           AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = barrier.transaction_id)
            FOR UPDATE OF barrier SKIP LOCKED
     ), deleted AS (
         DELETE FROM barrier USING old
@@ -112,11 +113,41 @@ DELETE_COMMAND_KEYS = text(
     RETURNING transaction_id
     """
 ).bindparams(*text_arrays("transaction_ids"))
+# Scans like `DELETE_OLD_KEYS`, and deletes all rows of each finished call of `:actions` whose newest row is old.
+DELETE_OLD_ACTION_KEYS = text(
+    """
+    WITH scanned AS (
+        SELECT transaction_id, created_at FROM barrier
+         WHERE transaction_id LIKE 'key:%' AND created_at > :after
+           AND created_at < now() - make_interval(secs => :seconds)
+         ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
+    ), old AS (
+        SELECT transaction_id, step FROM barrier AS done
+         WHERE transaction_id = ANY(ARRAY(SELECT transaction_id FROM scanned))
+           AND inserted_by = 'do' AND action = ANY(:actions) AND coordinator = ''
+           AND (SELECT max(created_at) FROM barrier WHERE (transaction_id, step) = (done.transaction_id, done.step))
+               < now() - make_interval(secs => :seconds)
+           AND NOT EXISTS (SELECT FROM holds WHERE transaction_id = done.transaction_id)
+           AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = done.transaction_id)
+           FOR UPDATE SKIP LOCKED
+    ), deleted AS (
+        DELETE FROM barrier
+         WHERE transaction_id = ANY(ARRAY(SELECT transaction_id FROM old))
+           AND (transaction_id, step) IN (SELECT transaction_id, step FROM old)
+    )
+    SELECT (SELECT count(*) FROM old), (SELECT max(created_at) FROM scanned)
+    """
+).bindparams(*text_arrays("actions"))
 
 
 def start_key_purge(context: ServiceContext) -> PurgeTask:
     """Add the task that deletes clients' idempotency keys after the retention period. Call it with `context.get`."""
     return _start(context, "idempotency keys", context.get(KeyPurge).steps)
+
+
+def start_action_key_purge(context: ServiceContext) -> PurgeTask:
+    """Add the task that deletes the records of actions that had only an idempotency key. Call it with `context.get`."""
+    return _start(context, "action keys", context.get(ActionKeyPurge).steps)
 
 
 def start_transaction_purge(context: ServiceContext) -> PurgeTask:
@@ -175,6 +206,35 @@ class KeyPurge:
             expired = list(payloads.keys() - kept)
             deleted = await unit.connection.execute(DELETE_COMMAND_KEYS, {**values, "transaction_ids": expired})
         return len(list(deleted)), len(kept)
+
+
+class ActionKeyPurge:
+    """The purge of the records of actions that were called with only an idempotency key.
+
+    The key is also the transaction id, so it is kept for the longer of the two retention periods. Each run resumes
+    where the last stopped. A record that it skips is checked again with its next operation, or after a restart.
+
+    Attributes:
+        actions: The names of the actions that need no record to be undone: they have a `find` hook or no compensation.
+    """
+
+    def __init__(self, context: ServiceContext) -> None:
+        self.actions: set[str] = set()
+        self._database = context.database
+        settings = context.settings
+        days = max(settings.transaction_history_retention_days, settings.idempotency_key_retention_days)
+        self._seconds = days * SECONDS_PER_DAY
+        self._scanned_until = EPOCH
+
+    async def steps(self) -> AsyncGenerator[int, None]:
+        """Delete the records in batches, and yield the number of calls in each."""
+        values = {"seconds": self._seconds, "limit": BATCH_SIZE_MAX, "actions": list(self.actions)}
+        after: datetime | None = self._scanned_until
+        while after is not None:
+            self._scanned_until = after
+            async with self._database.transaction() as connection:
+                count, after = (await connection.execute(DELETE_OLD_ACTION_KEYS, {**values, "after": after})).one()
+            yield count
 
 
 class TransactionPurge:

@@ -11,7 +11,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.errors import PermissionDeniedError, TransactionExpiredError, UnknownContractError
-from dockyard.execution.barrier import LOCAL_STEP_PREFIX, Operation
+from dockyard.execution.barrier import CLIENT_KEY_PREFIX, LOCAL_STEP_PREFIX, Operation
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import NO_EFFECT, StoredResult, encode_result
 from dockyard.execution.signatures import check_handler, name_of
@@ -20,7 +20,12 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels, AuditTrail, read_trail
 from dockyard.participant.commands import bind_key, key_transaction_id
 from dockyard.participant.holds import HOLDS_BACKLOG
-from dockyard.participant.retention import start_key_purge, start_transaction_purge
+from dockyard.participant.retention import (
+    ActionKeyPurge,
+    start_action_key_purge,
+    start_key_purge,
+    start_transaction_purge,
+)
 from dockyard.participant.termination import HoldResolver
 from dockyard.participant.two_phase import gid_prefix
 from dockyard.runtime.ids import is_sortable_id
@@ -65,7 +70,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         Args:
             request: Passed to the handler.
             transaction_id: The id by which the action can be undone. Defaults to `transaction_id_for(key)`.
-            key: The client's idempotency key.
+            key: The client's idempotency key. Without `transaction_id`, it is remembered for
+                `TRANSACTION_HISTORY_RETENTION_DAYS`, or forever if the action has a compensation and no `find` hook.
 
         Raises:
             RejectedError: If the handler rejected the request, now or earlier, or the action was undone first.
@@ -108,7 +114,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
 
         It lets an action be compensated after its idempotency record was purged, which happens
         `TRANSACTION_HISTORY_RETENTION_DAYS` after the transaction ended. Without it such a compensation is rejected.
-        It must return None if the action never took effect or has been compensated.
+        It must return None if the action never took effect or has been compensated. The hook also allows the purge of
+        calls that had only an idempotency key.
         """
         check_handler(finder, "tx")
         self._finder = finder
@@ -127,6 +134,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
     def start(self, context: ServiceContext) -> None:
         """Add the action to the participant runtime of one run. The service calls this at startup."""
         context.get(ParticipantRuntime).add_action(self)
+        if self._finder is not None or self.missing_compensation:
+            context.get(ActionKeyPurge).actions.add(self.action.name)
 
     @abstractmethod
     async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
@@ -143,6 +152,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             TransactionExpiredError: If the action has no `find` hook.
         """
         if self._finder is None:
+            if tx.id.startswith(CLIENT_KEY_PREFIX):
+                return NO_EFFECT  # The purge keeps such a record if a compensation needs it.
             raise TransactionExpiredError(
                 f"the record of {self.action.name} in transaction {tx.id} may have been purged,"
                 " and the action has no `find` hook to rebuild it"
@@ -193,6 +204,7 @@ class ParticipantRuntime:
         backlog = (HOLDS_BACKLOG, PREPARED_TRANSACTIONS_BACKLOG)
         context.add_task(BacklogMonitor(context.database, backlog, context.clock).run)
         context.get(start_key_purge)
+        context.get(start_action_key_purge)
         context.get(start_transaction_purge)
 
     def add_action(self, registered: RegisteredAction[Any, Any]) -> None:

@@ -6,16 +6,22 @@ from typing import Any
 
 import pytest
 
-from dockyard import ExecutionMode, UnavailableError
+from dockyard import ExecutionMode, Service, Transaction, UnavailableError
 from dockyard.db.purge import BATCH_SIZE_MAX
 from dockyard.execution.barrier import Operation
-from dockyard.participant.retention import KeyPurge, TransactionPurge, start_key_purge, start_transaction_purge
+from dockyard.participant.retention import (
+    KeyPurge,
+    TransactionPurge,
+    start_action_key_purge,
+    start_key_purge,
+    start_transaction_purge,
+)
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.ids import sortable_id
-from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, reserve, walk_in
-from tests.running_service import RunningService, describe, together
+from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, block, reserve, walk_in
+from tests.running_service import RunningService, describe, run_service, together
 
 RETENTION_DAYS = 90
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
@@ -208,6 +214,79 @@ async def test_old_keys_are_purged_unless_they_are_the_transaction_id_of_an_acti
 
     assert await stored_ids(hotels) == {"key:done", "key:rejected", "key:recent", "t1"}
     assert await reserve.undo("key:done") is not None
+
+
+async def test_actions_with_only_a_key_are_purged_once_they_are_finished_and_old(hotels: RunningService) -> None:
+    await together(reserve(Rooms(count=99), key="rejected"), block(Rooms(), key="no-compensation"))
+    for key in ("done", "undone", "recently-undone"):
+        await reserve(Rooms(), key=key)
+    await reserve.undo("key:undone")
+    await send(hotels, "key:held", mode=ExecutionMode.RESERVE, coordinator="")
+    await send(hotels, "key:coordinated")
+    await age(hotels, 2)
+    await reserve.undo("key:recently-undone")
+    await reserve(Rooms(), key="recent")
+    await age(hotels, RETENTION_DAYS - 1)
+
+    assert await hotels.context.get(start_action_key_purge).run_once() == 4
+    assert await stored_ids(hotels) == {"key:recently-undone", "key:held", "key:coordinated", "key:recent"}
+
+
+async def test_action_with_only_a_key_is_compensated_once_after_the_purge(hotels: RunningService) -> None:
+    await reserve(Rooms(), key="k")
+    for expected in ("done", "nothing"):
+        await age(hotels)
+        await hotels.context.get(start_key_purge).run_once()
+        await hotels.context.get(start_action_key_purge).run_once()
+        assert await stored_ids(hotels) == set()
+        assert [await send(hotels, "key:k", UNDO, coordinator="") for _ in range(2)] == [expected] * 2
+    assert await hotels.rows(FREE_ROOMS) == [(10,)]
+
+
+async def test_key_is_kept_if_only_its_record_can_compensate_the_action(hotels: RunningService) -> None:
+    service: Service[Any] = Service("hotels")
+    compensated = []
+
+    @service.action(BLOCK)
+    async def block_without_find(tx: Transaction, request: Rooms) -> None:
+        pass
+
+    @block_without_find.compensate
+    async def unblock(tx: Transaction, _: None) -> None:
+        compensated.append(tx.id)
+
+    async with run_service(service, hotels.url) as running:
+        await block_without_find(Rooms(), key="k")
+        await age(running)
+        await running.context.get(start_action_key_purge).run_once()
+        await block_without_find.undo("key:k")
+        await block_without_find.undo("key:never")
+    assert compensated == ["key:k"]
+
+
+async def test_key_of_a_command_is_purged_although_an_action_has_the_same_key(hotels: RunningService) -> None:
+    await reserve(Rooms(), key="k")
+    await walk_in(Rooms(), key="k")
+    await age(hotels, 8)
+
+    assert await hotels.context.get(start_key_purge).run_once() == 1
+    assert await hotels.rows("SELECT step FROM barrier") == [("reserve",)]
+
+
+async def test_records_of_an_unfinished_external_call_are_kept(hotels: RunningService) -> None:
+    await reserve(Rooms(), key="do")
+    await reserve.undo("key:undo")
+    await hotels.rows(
+        "INSERT INTO external_calls (transaction_id, step, operation, action, mode, coordinator, hold_timeout_ms,"
+        "                            fingerprint, argument, attempted)"
+        " SELECT transaction_id, step, operation, action, mode, '', 0, '', '', true FROM barrier"
+        "  WHERE inserted_by = operation"
+    )
+    await age(hotels)
+    await hotels.context.get(start_key_purge).run_once()
+    await hotels.context.get(start_action_key_purge).run_once()
+
+    assert await stored_ids(hotels) == {"key:do", "key:undo"}
 
 
 async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(hotels: RunningService) -> None:

@@ -9,7 +9,7 @@ from dockyard.db import find_schema_differences
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
 from dockyard.grpc.client import call_unary
 from dockyard.http import encode_page_token
-from dockyard.participant.retention import start_key_purge
+from dockyard.participant.retention import start_action_key_purge, start_key_purge
 from dockyard.runtime import generate_key_pair
 from dockyard.v1 import participant_pb2
 from payment import handlers
@@ -117,14 +117,28 @@ async def test_a_charge_is_refunded_after_its_idempotency_record_was_purged(
     assert await provider_net_amounts(psp) == [0]
 
 
-async def test_the_key_of_a_declined_payment_is_not_purged(payment: PaymentApiClients) -> None:
+async def test_the_key_of_a_declined_payment_outlasts_other_keys(payment: PaymentApiClients) -> None:
     """The key is the payment's transaction id, and the payment and the provider both still know it."""
     body = payment_body() | {"card_token": "tok_declined"}
     declined = await post(payment, "/v1/payments", body)
-    await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '1 year'")
+    await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '89 days'")
     await service.context.get(start_key_purge).run_once()
+    await service.context.get(start_action_key_purge).run_once()
 
     assert (await post(payment, "/v1/payments", body)).json()["code"] == declined.json()["code"]
+
+
+async def test_a_purged_key_charges_nothing_again_and_its_payment_can_be_refunded(
+    payment: PaymentApiClients, psp: httpx.AsyncClient
+) -> None:
+    created = (await post(payment, "/v1/payments", payment_body())).json()
+    await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '91 days'")
+    assert await service.context.get(start_action_key_purge).run_once() == 1
+
+    assert (await post(payment, "/v1/payments", payment_body())).is_error
+    refund = await post(payment, f"/v1/transactions/{created['transaction_id']}/refund", key="r")
+    assert refund.json()["payment_id"] == created["payment_id"]
+    assert await provider_net_amounts(psp) == [0]
 
 
 async def test_the_models_match_the_migrations(make_database: DatabaseFactory) -> None:

@@ -133,6 +133,24 @@ MUTANTS = (
         ("tests/integration/participant/test_actions.py::test_two_steps_of_one_transaction_are_independent",),
     ),
     Mutant(
+        "a compensation ignores that its action's key may have been purged",
+        "libs/dockyard/execution/barrier.py",
+        "may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)",
+        "pass",
+        (
+            "tests/integration/participant/test_retention.py::test_action_with_only_a_key_is_compensated_once_after_the_purge",
+        ),
+    ),
+    Mutant(
+        "the purge deletes the only record from which an action can be compensated",
+        "libs/dockyard/participant/runtime.py",
+        "if self._finder is not None or self.missing_compensation:",
+        "if True:",
+        (
+            "tests/integration/participant/test_retention.py::test_key_is_kept_if_only_its_record_can_compensate_the_action",
+        ),
+    ),
+    Mutant(
         "a transaction is purged when one of its coordinators has ended it",
         "libs/dockyard/participant/retention.py",
         "if names and all(",
