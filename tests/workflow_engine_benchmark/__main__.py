@@ -1,7 +1,8 @@
 """A benchmark of the same four-step saga on Dockyard, Restate and DBOS (`make bench-peers`).
 
-Each round measures every engine at each load, in alternating order. Progress goes to stderr, and a Markdown table to
-stdout. The benchmark fails if a response or an effect in the databases is wrong. See docs/performance.md.
+Dockyard runs with and without group commit. Each round measures every engine at each load, in alternating order.
+Progress goes to stderr, and a Markdown table to stdout. The benchmark fails if a response or an effect in the databases
+is wrong. See docs/performance.md.
 """
 
 import argparse
@@ -29,6 +30,7 @@ from tests.workflow_engine_benchmark.report import (
     CLIENTS,
     DBOS,
     DOCKYARD,
+    DOCKYARD_GROUPED,
     NO_ENGINE,
     RESTATE,
     ResultsByEngine,
@@ -43,11 +45,12 @@ async def run_benchmark(rounds: int, seconds: float) -> ResultsByEngine:
         print_stderr("starting PostgreSQL and the engines")
         directory = stack.enter_context(server_directory())
         # Each engine has its own pool for each database.
-        urls = await create_databases(stack.enter_context(private_postgres(directory, "data", max_connections="400")))
+        urls = await create_databases(stack.enter_context(private_postgres(directory, "data", max_connections="500")))
         load = LoadGenerator(urls, int((directory / "data" / PID_FILE).read_text().split()[0]))
         launcher = EngineLauncher(stack, directory, urls)
         engines = {
-            DOCKYARD: await launcher.dockyard(),
+            DOCKYARD: await launcher.dockyard("dockyard", group_commit=False),
+            DOCKYARD_GROUPED: await launcher.dockyard("dockyard_grouped", group_commit=True),
             RESTATE: await launcher.restate(),
             DBOS: await launcher.serve("dbos_checkout"),
             NO_ENGINE: await launcher.serve("no_engine"),
@@ -59,9 +62,8 @@ async def run_benchmark(rounds: int, seconds: float) -> ResultsByEngine:
 
 async def create_databases(admin_url: str) -> Mapping[str, str]:
     """Create a database for each step and for the state of Dockyard and DBOS, and return their URLs by name."""
-    specs = [
-        DatabaseSpec(name, f"peers_{name}", secrets.token_hex()) for name in (*DDL_BY_DATABASE, "dockyard", "dbos")
-    ]
+    names = (*DDL_BY_DATABASE, "dockyard", "dockyard_grouped", "dbos")
+    specs = [DatabaseSpec(name, f"peers_{name}", secrets.token_hex()) for name in names]
     urls = await provision_databases(admin_url, specs)
     for name, ddl in DDL_BY_DATABASE.items():
         connection = await connect(urls[name])

@@ -14,6 +14,8 @@ import asyncpg
 
 # The environment variable with a JSON object of database URLs by name.
 DATABASES = "PEERS_DATABASES"
+# The environment variable that makes the Dockyard service use group commit, unless it is empty.
+GROUP_COMMIT = "PEERS_GROUP_COMMIT"
 CONFIRMED, REJECTED = "confirmed", "rejected"
 ORDERS_PER_REJECTION = 10
 CONNECTIONS_MAX = 16

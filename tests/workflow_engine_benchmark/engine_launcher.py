@@ -16,7 +16,7 @@ from dockyard.auth import DevelopmentIssuer
 from dockyard_cli import HOST
 from dockyard_cli.local.ports import free_port
 from tests.waiting import until
-from tests.workflow_engine_benchmark.checkout_steps import DATABASES
+from tests.workflow_engine_benchmark.checkout_steps import DATABASES, GROUP_COMMIT
 from tests.workflow_engine_benchmark.load_generator import RunningEngine
 
 ROOT = Path(__file__).parents[2]
@@ -46,11 +46,11 @@ class EngineLauncher:
         await until(lambda: _is_listening(port))
         return RunningEngine(port, "/", [pid])
 
-    async def dockyard(self) -> RunningEngine:
+    async def dockyard(self, database: str, *, group_commit: bool) -> RunningEngine:
         """Migrate and start the Dockyard service, as in production. Raises TimeoutError if it does not start."""
         port = free_port()
         settings = {
-            "DATABASE_URL": self._database_urls["dockyard"],
+            "DATABASE_URL": self._database_urls[database],
             "HTTP_PORT": port,
             "ADMIN_HTTP_PORT": free_port(),
             "AUTH_DEVELOPMENT_KEY": DevelopmentIssuer().public_key,  # For the admin API.
@@ -59,12 +59,13 @@ class EngineLauncher:
         }
         environ = {
             **self._environ,
+            GROUP_COMMIT: "true" if group_commit else "",
             "PYTHONPATH": os.pathsep.join([str(ROOT), str(Path(__file__).parent)]),
             **{f"DOCKYARD_CHECKOUT_{name}": str(value) for name, value in settings.items()},
         }
         argv = [sys.executable, "-m", "dockyard", "dockyard_checkout"]
         await asyncio.to_thread(subprocess.run, [*argv, "migrate"], env=environ, stdout=subprocess.DEVNULL, check=True)
-        pid = self._start("dockyard", argv, environ)
+        pid = self._start(database, argv, environ)
         await until(lambda: _is_listening(port))
         return RunningEngine(port, "/orders", [pid])
 

@@ -1,16 +1,18 @@
 """The benchmark's results as a Markdown table and as a chart."""
 
 from collections.abc import Mapping, Sequence
+from itertools import product
 from pathlib import Path
 from statistics import median
 
-from lab.charts import BLUE, GREEN, ORANGE, create_figure, save_figure, set_categories
+from lab.charts import BLUE, GREEN, ORANGE, SKY, create_figure, save_figure, set_categories
 from lab.load.sql_baseline import BaselineResult
 
 CLIENTS = (1, 16, 64)
 DOCKYARD, RESTATE, DBOS, NO_ENGINE = "Dockyard", "Restate", "DBOS", "No engine"
-COLOURS = {DOCKYARD: BLUE, RESTATE: ORANGE, DBOS: GREEN}
-BAR_WIDTH = 0.27
+DOCKYARD_GROUPED = "Dockyard with group commit"
+COLOURS = {DOCKYARD: SKY, DOCKYARD_GROUPED: BLUE, RESTATE: ORANGE, DBOS: GREEN}
+BAR_WIDTH = 0.21
 
 # The result of each round, by engine and number of clients.
 ResultsByEngine = Mapping[str, Mapping[int, Sequence[BaselineResult]]]
@@ -24,9 +26,9 @@ def format_table(results: ResultsByEngine) -> str:
     ]
     for name, loads in results.items():
         rows.append([name, *(_format_medians(loads[clients]) for clients in CLIENTS)])
-    for peer in (RESTATE, DBOS):
-        ratios = [_format_ratios(results[DOCKYARD][clients], results[peer][clients]) for clients in CLIENTS]
-        rows.append([f"{DOCKYARD} / {peer} (range)", *ratios])
+    for peer, own in product((RESTATE, DBOS), (DOCKYARD, DOCKYARD_GROUPED)):
+        ratios = [_format_ratios(results[own][clients], results[peer][clients]) for clients in CLIENTS]
+        rows.append([f"{own} / {peer} (range)", *ratios])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
@@ -35,7 +37,7 @@ def save_chart(results: ResultsByEngine, path: Path) -> None:
     figure = create_figure(7.5, 3.8)
     axes = figure.subplots()
     for index, (name, colour) in enumerate(COLOURS.items()):
-        positions = [load + (index - 1) * BAR_WIDTH for load in range(len(CLIENTS))]
+        positions = [load + (index - (len(COLOURS) - 1) / 2) * BAR_WIDTH for load in range(len(CLIENTS))]
         rates = [[result.orders_per_s for result in results[name][clients]] for clients in CLIENTS]
         bars = axes.bar(positions, [median(rounds) for rounds in rates], BAR_WIDTH * 0.92, color=colour, label=name)
         axes.bar_label(bars, fmt="%.0f", fontsize=9)

@@ -1,12 +1,12 @@
 """The checkout as a Dockyard saga, on the public API. Requests are deduplicated by their `Idempotency-Key` header."""
 
+import os
 from dataclasses import dataclass
-from typing import Annotated
 
-from fastapi import Header, Security
+from fastapi import Security
 
-from dockyard import RejectedError, Saga, SagaRun, Service, Transaction, anonymous
-from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, REJECTED, CheckoutSteps
+from dockyard import IdempotencyKey, RejectedError, Saga, SagaRun, Service, Transaction, anonymous
+from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, GROUP_COMMIT, REJECTED, CheckoutSteps
 
 WAIT_TIMEOUT_SECONDS = 30
 STATUS_BY_SAGA_STATE = {"completed": CONFIRMED, "compensated": REJECTED}
@@ -61,7 +61,8 @@ async def confirm(run: SagaRun[Order]) -> None:
 sagas = service.coordinator(checkout)
 
 
-@service.command()
+# All steps are external, so this command is the only handler whose transactions can be shared.
+@service.command(group_commit=bool(os.environ.get(GROUP_COMMIT)))
 async def start_checkout(tx: Transaction, order: Order) -> Started:
     saga_id = tx.new_id("checkout")
     sagas.start(tx, checkout, saga_id, order)
@@ -70,7 +71,7 @@ async def start_checkout(tx: Transaction, order: Order) -> Started:
 
 # The other engines authenticate no request, and the benchmark compares the same work.
 @service.app.post("/orders", dependencies=[Security(anonymous)])
-async def place_order(order: Order, idempotency_key: Annotated[str, Header()]) -> str:
-    started = await start_checkout(order, key=idempotency_key)
+async def place_order(order: Order, key: IdempotencyKey) -> str:
+    started = await start_checkout(order, key=key)
     status = await sagas.wait(started.saga_id, WAIT_TIMEOUT_SECONDS)
     return STATUS_BY_SAGA_STATE[status.state]
