@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,6 +15,17 @@ _PARENT, _USER, _SYSTEM, _CHILDREN_USER, _CHILDREN_SYSTEM = 1, 11, 12, 13, 14
 def read_resident_bytes(pid: int) -> int:
     """Return the current resident memory of a process in bytes. Linux only."""
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES
+
+
+def read_private_bytes(root: int) -> int:
+    """Return the resident memory of a process and its children, without shared memory and files. Linux only."""
+    children = [pid for pid, process in _read_processes().items() if process.parent_pid == root]
+    pages = 0
+    for pid in (root, *children):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_text().split()
+            pages += int(resident) - int(shared)
+    return pages * _PAGE_BYTES
 
 
 @dataclass(frozen=True, slots=True)

@@ -220,6 +220,12 @@ SLOW_STAGES = (
         f"DOCKYARD_FAULT_SECONDS=180 {PYTEST} --numprocesses 4 --dist worksteal tests/faults",
         timeout_minutes=90,
     ),
+    Stage(
+        "growth",
+        "CPU, memory and database size over 20,000 orders in all modes, with kills and an audit",
+        f"{PYTHON} -m lab.benchmarks.growth",
+        timeout_minutes=60,
+    ),
 )
 
 STAGES = {stage.name: stage for stage in (SETUP, *CI_STAGES, *SLOW_STAGES)}
