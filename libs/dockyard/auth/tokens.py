@@ -1,5 +1,7 @@
 """Verification of JWT access tokens, following RFC 8725 and RFC 9068. See ADR 45."""
 
+import hashlib
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
@@ -23,6 +25,8 @@ from dockyard.validation import SUBJECT
 # The tolerated difference between the clocks of the issuer and the service.
 LEEWAY_SECONDS = 30
 INVALID_TOKEN = "invalid-token"
+# An entry takes about 700 bytes. The oldest is evicted first.
+CACHED_TOKENS_MAX = 4096
 
 # Returns the issuer's key with an id, or None.
 FindKey = Callable[[str], Awaitable[Key | None]]
@@ -45,12 +49,26 @@ DEVELOPMENT_POLICY = TokenPolicy(
 )
 
 
+@dataclass(frozen=True, slots=True)
+class _VerifiedToken:
+    caller: Caller
+    expires_at_seconds: float
+    key_id: str
+    key: Key
+
+
 class TokenVerifier:
-    """A verifier of one issuer's access tokens. Its error messages never contain a part of the token."""
+    """A verifier of one issuer's access tokens. Its error messages never contain a part of the token.
+
+    A valid token is cached by its digest until it expires or its key is fetched again, so the cache never accepts a
+    token that a full check would reject. See ADR 66.
+    """
 
     def __init__(self, policy: TokenPolicy, find_key: FindKey, clock: Clock) -> None:
         self._policy = policy
         self._find_key = find_key
+        self._clock = clock
+        self._cache: OrderedDict[bytes, _VerifiedToken] = OrderedDict()
         self._token_types = {_normalise_type(name) for name in policy.token_types}
         # Providers add headers of their own. Unknown headers that are marked as critical are still rejected.
         self._registry = jws.JWSRegistry(algorithms=policy.algorithms, strict_check_header=False)
@@ -69,7 +87,21 @@ class TokenVerifier:
             UnauthenticatedError: If the token is invalid.
             UnavailableError: If its key is unknown and the issuer is unavailable.
         """
-        key = await self._find_key(self._check_header(token))
+        digest = hashlib.sha256(token.encode()).digest()
+        verified = self._cache.get(digest)
+        if verified is None or not await self._is_still_valid(verified):
+            verified = self._cache[digest] = await self._verify_in_full(token)
+            if len(self._cache) > CACHED_TOKENS_MAX:
+                self._cache.popitem(last=False)
+        return verified.caller
+
+    async def _is_still_valid(self, verified: _VerifiedToken) -> bool:
+        has_expired = self._clock.unix_ms() / 1000 >= verified.expires_at_seconds
+        return not has_expired and await self._find_key(verified.key_id) is verified.key
+
+    async def _verify_in_full(self, token: str) -> _VerifiedToken:
+        key_id = self._check_header(token)
+        key = await self._find_key(key_id)
         if key is None:
             raise _invalid("was signed with an unknown key")
         with _rejecting("has an invalid signature"):
@@ -81,7 +113,8 @@ class TokenVerifier:
         subject = _find_claim(claims, self._policy.subject_claim)
         if not isinstance(subject, str) or not SUBJECT.is_valid(subject):
             raise _invalid(f"has no valid subject in the claim `{self._policy.subject_claim}`")
-        return Caller(subject, _parse_scopes(_find_claim(claims, self._policy.scope_claim)))
+        caller = Caller(subject, _parse_scopes(_find_claim(claims, self._policy.scope_claim)))
+        return _VerifiedToken(caller, claims["exp"], key_id, key)
 
     def _check_header(self, token: str) -> str:
         """Check the algorithm and the type before any key is fetched, and return the key's id."""

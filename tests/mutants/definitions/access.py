@@ -3,6 +3,7 @@
 from tests.mutants.mutant import Mutant
 
 INTERNAL_PORT_TESTS = "tests/integration/auth/test_internal_port.py"
+TOKEN_CACHE_TESTS = "tests/unit/edge/test_token_cache.py"
 
 MUTANTS = (
     Mutant(
@@ -25,6 +26,20 @@ MUTANTS = (
         "await self._check_access(method, context)",
         "pass",
         (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
+    ),
+    Mutant(
+        "a cached token never expires",
+        "libs/dockyard/auth/tokens.py",
+        "return not has_expired and await",
+        "return await",
+        (f"{TOKEN_CACHE_TESTS}::test_a_cached_token_expires",),
+    ),
+    Mutant(
+        "a cached token outlives its key",
+        "libs/dockyard/auth/tokens.py",
+        " and await self._find_key(verified.key_id) is verified.key",
+        "",
+        (f"{TOKEN_CACHE_TESTS}::test_a_cached_token_is_rejected_after_its_key_is_replaced_or_withdrawn",),
     ),
     Mutant(
         "callers share idempotency keys",
