@@ -170,10 +170,6 @@ def capture_or_void_outcome(request: CaptureOrVoidRequest, stored: Charge | None
     return stored
 
 
-def can_refund(charge: Charge, amount_minor: int) -> bool:
-    return charge.status is ChargeStatus.CAPTURED and charge.refunded_minor + amount_minor <= charge.amount_minor
-
-
 def refund_outcome(request: RefundRequest, stored: Refund | None, charge_exists: bool) -> Refund | DockyardError:
     """Return the refund stored under a request's idempotency key, or an error if it is missing or differs."""
     if stored is None:

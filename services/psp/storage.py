@@ -1,7 +1,7 @@
 """The simulated payment provider's records. Every change is committed before the response is sent.
 
-Every order makes a charge, and some a capture, so those are batched into one prepared statement. This keeps the
-simulator's share of the CPU small in benchmarks. Everything else uses the ORM.
+Every order makes a charge, and some a capture, so those are batched into one prepared statement. A refund is one
+statement too. This keeps the simulator's share of the CPU small in benchmarks. Everything else uses the ORM.
 """
 
 from collections.abc import Sequence
@@ -21,7 +21,6 @@ from psp.domain import (
     Refund,
     RefundRequest,
     VoidByKeyRequest,
-    can_refund,
     capture_or_void_outcome,
     charge_outcome,
     matches_charge,
@@ -67,6 +66,23 @@ CAPTURE_OR_VOID = text(
     RETURNING {_COLUMNS}
     """  # noqa: S608
 ).bindparams(*text_arrays("charge_ids", "statuses"))
+
+# Refunds a captured charge if the key is new and enough is left. Returns a row only in that case.
+REFUND = text(
+    """
+    WITH locked AS (
+        SELECT charge_id, refunded_minor + :amount_minor AS refunded_minor FROM charges
+         WHERE charge_id = :charge_id AND status = 'captured' AND refunded_minor + :amount_minor <= amount_minor
+           FOR UPDATE
+    ), inserted AS (
+        INSERT INTO refunds (key, charge_id, amount_minor) SELECT :key, charge_id, :amount_minor FROM locked
+        ON CONFLICT DO NOTHING RETURNING charge_id
+    )
+    UPDATE charges SET refunded_minor = locked.refunded_minor FROM locked JOIN inserted USING (charge_id)
+     WHERE charges.charge_id = :charge_id
+    RETURNING charges.charge_id
+    """
+)
 
 
 @service.resource
@@ -128,13 +144,11 @@ async def void_by_key(request: VoidByKeyRequest) -> Charge:
 
 async def refund(request: RefundRequest) -> Refund:
     """Refund a captured charge once per idempotency key, if enough of it is left."""
-    async with service.transaction() as tx:
-        charge = await tx.session.get(ChargeRow, request.charge_id, with_for_update=True)
-        if charge is not None and can_refund(_to_charge(charge), request.amount_minor):
-            new_refund = insert(RefundRow).values(msgspec.structs.asdict(request)).on_conflict_do_nothing()
-            if await tx.session.scalar(new_refund.returning(RefundRow.key)):
-                charge.refunded_minor += request.amount_minor
-        row = await tx.session.get(RefundRow, request.key)
+    if await service.context.database.execute_write(REFUND, msgspec.structs.asdict(request)):
+        return Refund(request.key, request.charge_id, request.amount_minor)
+    async with service.session() as session:
+        charge = await session.get(ChargeRow, request.charge_id)
+        row = await session.get(RefundRow, request.key)
         stored = Refund(row.key, row.charge_id, row.amount_minor) if row else None
     outcome = refund_outcome(request, stored, charge is not None)
     if isinstance(outcome, DockyardError):
