@@ -59,10 +59,14 @@ class HttpClientConnectionPool:
             try:
                 async with asyncio.timeout(request.extensions.get("timeout", {}).get("read")):
                     response = await transport.handle_async_request(request)
-                    cleanup.push_async_callback(response.aclose)
+                    body = response.stream
+                    assert isinstance(body, httpx.AsyncByteStream)
+                    cleanup.push_async_callback(body.aclose)
                     if is_streamed(response):
-                        return _with_body(response, _StreamedResponseBody(response, cleanup.pop_all()))
-                    return _with_body(response, httpx.ByteStream(await _read(response, bytes_max)))
+                        response.stream = _StreamedResponseBody(body, cleanup.pop_all())
+                    else:
+                        response.stream = httpx.ByteStream(await _read(body, bytes_max))
+                    return response
             except httpx.UnsupportedProtocol:
                 raise
             except (httpx.TransportError, aiohttp.ClientError, OSError, UnicodeError) as error:
@@ -89,31 +93,21 @@ class HttpClientConnectionPool:
 class _StreamedResponseBody(httpx.AsyncByteStream):
     """A streamed HTTP response body that releases its connection when it is closed."""
 
-    def __init__(self, response: httpx.Response, cleanup: AsyncExitStack) -> None:
-        self._response = response
+    def __init__(self, body: httpx.AsyncByteStream, cleanup: AsyncExitStack) -> None:
+        self._body = body
         self._cleanup = cleanup
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        return self._response.aiter_raw()
+        return aiter(self._body)
 
     async def aclose(self) -> None:
         await self._cleanup.aclose()
 
 
-async def _read(response: httpx.Response, bytes_max: int) -> bytes:
+async def _read(stream: httpx.AsyncByteStream, bytes_max: int) -> bytes:
     body = bytearray()
-    async for chunk in response.aiter_raw():
+    async for chunk in stream:
         body += chunk
         if len(body) > bytes_max:
             raise InDoubtError(f"the response is larger than {bytes_max} bytes")
     return bytes(body)
-
-
-def _with_body(response: httpx.Response, body: httpx.AsyncByteStream) -> httpx.Response:
-    return httpx.Response(
-        response.status_code,
-        headers=response.headers,
-        stream=body,
-        request=response.request,
-        extensions=response.extensions,
-    )
