@@ -27,7 +27,7 @@ from dockyard.http import (
     document_responses,
     parse_prefer_wait,
 )
-from dockyard.resilience import priority, rate_limit
+from dockyard.resilience import priority
 from dockyard.runtime import Priority
 from dockyard.validation import VERSION_MAX, invalid_fields_error, validate_timestamp, validate_version
 from order import handlers, read_model
@@ -45,6 +45,7 @@ from order.schemas import (
     OrderTimelineOut,
     ProductAvailabilityOut,
 )
+from order.service import service
 from order.watching import follow_order, stream_slot
 from shop.customers import current_customer_id
 from shop.fields import CUSTOMER_ID, ID, Sku
@@ -119,14 +120,7 @@ product_router = APIRouter(
 )
 
 
-async def caller_id(order: OrderIn) -> str:
-    """Return the key of the rate limit on new orders. It depends on the body, so an invalid order uses no quota."""
-    return current_caller().id
-
-
-@router.post(
-    "/orders", status_code=202, responses=PLACE_RESPONSES, dependencies=[Depends(rate_limit(order_rate, key=caller_id))]
-)
+@router.post("/orders", status_code=202, responses=PLACE_RESPONSES)
 async def place_order(
     request: Request, response: Response, order: OrderIn, key: IdempotencyKey, prefer: PreferHeader = ""
 ) -> OrderOut:
@@ -135,6 +129,8 @@ async def place_order(
     Returns 202 once the order is stored; the checkout continues in the background. With `Prefer: wait=N`, waits up
     to N seconds and returns 201 if the checkout has finished. Check `status`: the order may have been rejected.
     """
+    # Not a dependency, because FastAPI would run it for an invalid order too, which must use no quota.
+    response.headers.update(await service.check_rate_limit(order_rate(), current_caller().id))
     order_request = msgspec.convert({**order.model_dump(), "customer_id": current_customer_id()}, OrderRequest)
     placed = await handlers.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
     response.status_code = 201 if placed.is_decided else 202

@@ -106,7 +106,7 @@ def create_admin_app(
 def _build_app(
     service: str, description: str, links: IndexPageLinks, routers: Iterable[APIRouter], priority: Priority
 ) -> FastAPI:
-    app = _FastApiWithErrorDocs(
+    app = _ServiceApp(
         title=f"Dockyard {service}",
         description=description,
         version="1",
@@ -121,6 +121,7 @@ def _build_app(
         # Generated clients use the operation id as the function name.
         generate_unique_id_function=lambda route: route.name,
     )
+    app.state.early_rejection = None
     for router in routers:
         app.include_router(router)
     app.include_router(docs_router(service, description, links))
@@ -133,7 +134,19 @@ def _build_app(
     return app
 
 
-class _FastApiWithErrorDocs(FastAPI):
+class _ServiceApp(FastAPI):
+    """A FastAPI application that documents its errors, and can reject a request before it is traced.
+
+    `state.early_rejection` is None, or a function that takes a request's scope and returns a response or None.
+    """
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        reject = self.state.early_rejection
+        if reject is not None and scope["type"] == "http" and (response := reject(scope)):
+            await response(scope, receive, send)
+        else:
+            await super().__call__(scope, receive, send)
+
     def openapi(self) -> dict[str, Any]:
         """Return FastAPI's OpenAPI document with the error responses added."""
         return self.openapi_schema or complete_openapi(super().openapi())

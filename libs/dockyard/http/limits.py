@@ -1,6 +1,7 @@
 """ASGI middleware that enforces header size limits and a body timeout, and detects client disconnects."""
 
 import asyncio
+import math
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
@@ -72,8 +73,9 @@ class _BodyTimeoutAndDisconnectWatcher:
         self._send = send
         self._body_timeout_seconds = body_timeout_seconds
         headers = dict(scope["headers"])
-        self._is_chunked = b"transfer-encoding" in headers
-        self._has_body = self._is_chunked or headers.get(b"content-length", b"0") != b"0"
+        body_bytes = math.inf if b"transfer-encoding" in headers else int(headers.get(b"content-length", 0))
+        self._has_body = body_bytes > 0
+        self._may_have_large_body = body_bytes > MAX_BODY_BYTES
         self._body_deadline: float | None = None
         self._more_body = True
         self._response_complete = False
@@ -149,7 +151,7 @@ class _BodyTimeoutAndDisconnectWatcher:
             self._rejection = _rejection(self._scope, 413, BODY_TOO_LARGE, f"the body is larger than {limit} bytes")
         if self._rejection is not None:
             await self._rejection(self._scope, self._receive, self._send)
-        elif self._is_chunked and self._more_body:
+        elif self._may_have_large_body and self._more_body:
             # The server would read and discard the rest of the body, which may never end.
             await self._send({**message, "headers": [*headers, _CLOSE]})
         else:

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from fastapi import Depends, FastAPI, Request, Response
 from msgspec.structs import replace
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import Scope
 
 from dockyard.auth.routes import identify
 from dockyard.errors import OverloadedError
@@ -49,23 +49,22 @@ async def check_rate_limit(app: FastAPI, policy: RateLimit, client: str) -> Rate
     return decision
 
 
-class EarlyRejectionMiddleware:
-    """ASGI middleware that sheds requests before routing and parsing, so that rejections are cheap under overload."""
+def install_early_rejection(app: FastAPI, operations: Collection[str]) -> None:
+    """Make an application shed the listed operations before tracing, middleware, routing and parsing."""
 
-    def __init__(self, app: ASGIApp, operations: Collection[str]) -> None:
-        self._app = app
-        self._operations = operations
+    def reject(scope: Scope) -> Response | None:
+        method, path = scope["method"], route_path(scope)
+        if f"{method} {path}" not in operations:
+            return None
+        try:
+            get_admission_controller(app).check()
+        except OverloadedError as error:
+            response = to_problem_response(error, scope)
+            metrics.HTTP_REQUESTS.labels(method, path, response.status_code).inc()
+            return response
+        return None
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Reject a listed operation if the admission controller has no capacity, and pass on all others."""
-        handler = self._app
-        if scope["type"] == "http" and f"{scope['method']} {route_path(scope)}" in self._operations:
-            try:
-                get_admission_controller(scope["app"]).check()
-            except OverloadedError as error:
-                handler = response = to_problem_response(error, scope)
-                metrics.HTTP_REQUESTS.labels(scope["method"], route_path(scope), response.status_code).inc()
-        await handler(scope, receive, send)
+    app.state.early_rejection = reject
 
 
 async def identify_client(request: Request) -> str:

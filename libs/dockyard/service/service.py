@@ -53,10 +53,10 @@ from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFa
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.admission_http import (
-    EarlyRejectionMiddleware,
     RateLimit,
     check_rate_limit,
     get_admission_controller,
+    install_early_rejection,
 )
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_client import ResilientHttpClient
@@ -576,17 +576,20 @@ class Service(Generic[S]):
         """Declare a gRPC client, with retries and a circuit breaker, for a service in the settings' `peers`."""
         return self.resource(lambda context: context.grpc_client(peer))
 
-    async def check_rate_limit(self, policy: RateLimit, key: str) -> None:
-        """Count one request against a client's quota, for example in a gRPC servicer. Routes use `rate_limit`.
+    async def check_rate_limit(self, policy: RateLimit, key: str) -> Mapping[str, str]:
+        """Count one request against a client's quota, in a gRPC servicer or a route. See also `rate_limit`.
 
         Args:
             policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share the quota.
             key: The identity to limit by. `current_caller().id` shares the quota with `rate_limit`'s default.
 
+        Returns:
+            The `RateLimit` headers, which a route can add to its response.
+
         Raises:
             RateLimitedError: If the client has used its quota.
         """
-        await check_rate_limit(self.app, policy, key)
+        return (await check_rate_limit(self.app, policy, key)).headers
 
     @property
     def admission(self) -> AdmissionController:
@@ -601,14 +604,15 @@ class Service(Generic[S]):
         Args:
             create: Returns the controller. It is called at startup.
             reject_early: Operations without path parameters, such as ``"POST /trips"``, that are rejected before
-                routing and parsing while the controller has no capacity. This makes rejections cheap.
+                routing and parsing while the controller has no capacity. This makes rejections cheap. They are not
+                traced, and the application's middleware does not see them.
         """
 
         def install(context: ServiceContext) -> None:
             self.app.state.admission_controller = create(context)
 
         self.resource(install)
-        self.app.add_middleware(EarlyRejectionMiddleware, reject_early)
+        install_early_rejection(self.app, reject_early)
 
     def add_servicer(self, name: str, create: Callable[[], Any], register: Callable[[Any, Any], None]) -> None:
         """Serve a gRPC service, with health checks, reflection, tracing and error mapping.

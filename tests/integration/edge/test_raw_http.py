@@ -17,6 +17,9 @@ from dockyard.http.app import create_app, idempotency_key
 from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
 from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
+from dockyard.resilience import AdmissionController
+from dockyard.resilience.admission_http import install_early_rejection
+from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.raw_http_cases import (
     CASE_GROUPS,
     CHUNKED,
@@ -137,6 +140,18 @@ async def test_a_huge_request_is_rejected_without_being_read(app: FastAPI, start
             assert not await send(connection, [start, *[MEGABYTE] * 200])
             assert statuses(await receive(connection)) == [status]
         assert (await client.get("/healthz")).status_code == 200
+
+
+async def test_an_early_rejection_keeps_the_connection_unless_the_body_is_large(app: FastAPI) -> None:
+    controller = AdmissionController("piers", capacity=1, latency_seconds_max=3600, clock=ManualClock())
+    app.state.admission_controller = controller
+    install_early_rejection(app, ["POST /v1/piers"])
+    huge = get(b"/v1/piers", JSON, b"Content-Length: 200000000", method=b"POST")
+    async with controller.slot(), serve_http(app) as client, connect(client) as connection:
+        await send(connection, [post(PIER_JSON)])
+        assert statuses(await receive(connection, 1)) == [429]
+        assert not await send(connection, [huge, *[MEGABYTE] * 200])
+        assert statuses(await receive(connection)) == [429]
 
 
 async def test_oversized_headers_return_431_with_httptools(app: FastAPI) -> None:

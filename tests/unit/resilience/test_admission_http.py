@@ -10,7 +10,7 @@ from fastapi import APIRouter, Depends, Header
 
 from dockyard.http.app import create_app
 from dockyard.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
-from dockyard.resilience.admission_http import EarlyRejectionMiddleware, priority, rate_limit
+from dockyard.resilience.admission_http import install_early_rejection, priority, rate_limit
 from dockyard.resilience.rate_limiter import LocalRateLimiter
 from dockyard.runtime.request_context import Priority, current_request
 from tests.fakes.manual_clock import ManualClock
@@ -49,7 +49,7 @@ async def client(clock: ManualClock, controller: AdmissionController) -> AsyncIt
         routes.add_api_route(path, show_priority, dependencies=dependencies)
     app = create_app("bank", "Manages accounts.", routes)
     app.state.rate_limiter, app.state.admission_controller = LocalRateLimiter(clock), controller
-    app.add_middleware(EarlyRejectionMiddleware, ["GET /v1/transfers"])
+    install_early_rejection(app, ["GET /v1/transfers"])
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank/v1") as client:
         yield client
 
