@@ -69,7 +69,7 @@ OVERLOAD_DRILL = DrillDefinition(
     "At three times its capacity, the platform rejects the excess and completes the accepted orders in time.",
     run,
     budgets=[
-        MetricLowerLimit(GOODPUT_METRIC, 60),
+        MetricLowerLimit(GOODPUT_METRIC, 75),
         MetricUpperLimit(P99_RATIO_METRIC, 3),
         MetricUpperLimit(MEMORY_METRIC, 25),
         MetricUpperLimit(RECOVERY_TIME_METRIC, 10),
