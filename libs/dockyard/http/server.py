@@ -20,6 +20,9 @@ from dockyard.runtime.sockets import HTTP_BACKLOG
 # Longer than the 60 seconds of common load balancers, so that they close an idle connection first.
 KEEP_ALIVE_SECONDS = 75
 STARTUP_POLL_INTERVAL_SECONDS = 0.002
+# uvloop accepts one connection per file descriptor and iteration of the event loop. Iterations are slow under overload,
+# so with a single descriptor, a new connection would wait for seconds before its request is even rejected.
+ACCEPTS_PER_ITERATION = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,10 +96,12 @@ class HttpServer:
         await self._stopped.wait()
 
     async def _serve(self) -> None:
+        listeners = [self._listener, *(self._listener.dup() for _ in range(ACCEPTS_PER_ITERATION - 1))]
         try:
-            await self._server.serve(sockets=[self._listener])
+            await self._server.serve(sockets=listeners)
         except SystemExit:  # uvicorn reports a failed lifespan this way.
-            self._listener.close()
+            for listener in listeners:
+                listener.close()
         finally:
             self._stopped.set()
 

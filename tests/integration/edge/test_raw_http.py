@@ -4,12 +4,13 @@ import asyncio
 import re
 import socket
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Annotated
 
 import httpx
 import pytest
+import uvloop
 from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
@@ -17,6 +18,7 @@ from dockyard.http.app import create_app, idempotency_key
 from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
 from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
+from dockyard.http.server import ACCEPTS_PER_ITERATION
 from dockyard.resilience import AdmissionController
 from dockyard.resilience.admission_http import install_early_rejection
 from tests.fakes.manual_clock import ManualClock
@@ -199,3 +201,23 @@ async def test_repeated_headers_are_combined_and_two_idempotency_keys_are_reject
         different = await client.get("/v1/headers", headers=[*lines, ("Idempotency-Key", "2")])
     assert same.json() == ["1", "respond-async, wait=5"]
     assert (different.status_code, different.json()["code"]) == (400, "idempotency-key-invalid")
+
+
+def test_waiting_connections_are_accepted_together_on_uvloop(app: FastAPI) -> None:
+    arrived: list[None] = []
+    arrived_one_iteration_later: asyncio.Queue[int] = asyncio.Queue()
+
+    @app.get("/arrivals")
+    async def arrive() -> None:
+        arrived.append(None)
+        asyncio.get_running_loop().call_soon(lambda: arrived_one_iteration_later.put_nowait(len(arrived)))
+
+    async def connect_at_once() -> int:
+        async with serve_http(app) as client:
+            with ExitStack() as stack:
+                for _ in range(ACCEPTS_PER_ITERATION):
+                    connection = socket.create_connection((client.base_url.host, client.base_url.port))
+                    stack.enter_context(connection).sendall(get(b"/arrivals"))
+                return await asyncio.wait_for(arrived_one_iteration_later.get(), WAIT_TIMEOUT_SECONDS)
+
+    assert uvloop.run(connect_at_once()) > 2
