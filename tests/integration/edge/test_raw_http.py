@@ -4,12 +4,13 @@ import asyncio
 import re
 import socket
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Annotated
 
 import httpx
 import pytest
+import uvloop
 from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
@@ -17,6 +18,10 @@ from dockyard.http.app import create_app, idempotency_key
 from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
 from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
+from dockyard.http.server import ACCEPTS_PER_ITERATION
+from dockyard.resilience import AdmissionController
+from dockyard.resilience.admission_http import install_early_rejection
+from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.raw_http_cases import (
     CASE_GROUPS,
     CHUNKED,
@@ -139,6 +144,18 @@ async def test_a_huge_request_is_rejected_without_being_read(app: FastAPI, start
         assert (await client.get("/healthz")).status_code == 200
 
 
+async def test_an_early_rejection_keeps_the_connection_unless_the_body_is_large(app: FastAPI) -> None:
+    controller = AdmissionController("piers", capacity=1, latency_seconds_max=3600, clock=ManualClock())
+    app.state.admission_controller = controller
+    install_early_rejection(app, ["POST /v1/piers"])
+    huge = get(b"/v1/piers", JSON, b"Content-Length: 200000000", method=b"POST")
+    async with controller.slot(), serve_http(app) as client, connect(client) as connection:
+        await send(connection, [post(PIER_JSON)])
+        assert statuses(await receive(connection, 1)) == [429]
+        assert not await send(connection, [huge, *[MEGABYTE] * 200])
+        assert statuses(await receive(connection)) == [429]
+
+
 async def test_oversized_headers_return_431_with_httptools(app: FastAPI) -> None:
     async with serve_http(app, replace(HTTP_OPTIONS, parser="httptools")) as client:
         response = await client.get("/healthz", headers={"X-Padding": "a" * MAX_HEADER_BYTES})
@@ -184,3 +201,23 @@ async def test_repeated_headers_are_combined_and_two_idempotency_keys_are_reject
         different = await client.get("/v1/headers", headers=[*lines, ("Idempotency-Key", "2")])
     assert same.json() == ["1", "respond-async, wait=5"]
     assert (different.status_code, different.json()["code"]) == (400, "idempotency-key-invalid")
+
+
+def test_waiting_connections_are_accepted_together_on_uvloop(app: FastAPI) -> None:
+    arrived: list[None] = []
+    arrived_one_iteration_later: asyncio.Queue[int] = asyncio.Queue()
+
+    @app.get("/arrivals")
+    async def arrive() -> None:
+        arrived.append(None)
+        asyncio.get_running_loop().call_soon(lambda: arrived_one_iteration_later.put_nowait(len(arrived)))
+
+    async def connect_at_once() -> int:
+        async with serve_http(app) as client:
+            with ExitStack() as stack:
+                for _ in range(ACCEPTS_PER_ITERATION):
+                    connection = socket.create_connection((client.base_url.host, client.base_url.port))
+                    stack.enter_context(connection).sendall(get(b"/arrivals"))
+                return await asyncio.wait_for(arrived_one_iteration_later.get(), WAIT_TIMEOUT_SECONDS)
+
+    assert uvloop.run(connect_at_once()) > 2
