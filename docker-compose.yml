@@ -121,6 +121,7 @@ services:
       - --max_prepared_transactions=256
       - --shared_buffers=128MB
       # Query plans do not depend on detailed statistics, and collecting them takes seconds of CPU time.
+      - --random_page_cost=1.1
       - --default_statistics_target=10
       # A backup needs the WAL that is written while it runs.
       - --wal_keep_size=1GB

@@ -35,6 +35,7 @@ spec:
             - --max_prepared_transactions=256
             - --shared_buffers=128MB
             # Query plans do not depend on detailed statistics, and collecting them takes seconds of CPU time.
+            - --random_page_cost=1.1
             - --default_statistics_target=10
           env:
             - {name: POSTGRES_PASSWORD_FILE, value: /secrets/password}
