@@ -184,7 +184,7 @@ class GrowthRun:
 
 async def read_table_bytes(database_urls: Mapping[str, str]) -> dict[str, int]:
     """Return the size of each table with its indexes, by names such as `order.events`."""
-    sizes = {}
+    sizes: dict[str, int] = {}
     for service, url in database_urls.items():
         connection = await connect_as_reader(url)
         try:
