@@ -251,7 +251,9 @@ class Connection:
         except DATABASE_ERRORS as error:
             if is_connection_lost(error):
                 raise InDoubtError("the connection to the database was lost during a commit") from error
-            raise
+            # A deferred constraint fails here, and an application expects the error that a session would raise.
+            is_violation = isinstance(error, asyncpg.IntegrityConstraintViolationError)
+            raise (exc.IntegrityError if is_violation else exc.DBAPIError)(command, None, error) from error
         self._has_begun = False
         if status == "ROLLBACK":  # PostgreSQL reports no error if it cannot commit because a statement has failed.
             raise asyncpg.InFailedSQLTransactionError(

@@ -151,6 +151,17 @@ async def test_the_sessions_connection_cannot_commit_by_itself(database: Databas
     assert await committed_ids(database) == []
 
 
+async def test_a_deferred_constraint_raises_sqlalchemys_error(database: Database) -> None:
+    async def add_duplicates() -> None:
+        async with database.transaction() as connection:
+            await connection.run("ALTER TABLE lamps ADD UNIQUE (details) DEFERRABLE INITIALLY DEFERRED")
+            connection.session.add_all([SampleOrmModel(id=1), SampleOrmModel(id=2)])
+
+    with pytest.raises(IntegrityError):
+        await add_duplicates()
+    assert await committed_ids(database) == []
+
+
 async def test_the_engine_has_transactions_on_a_connection_that_a_session_has_used(database: Database) -> None:
     async with database.transaction() as connection:
         await connection.session.execute(IDS)
