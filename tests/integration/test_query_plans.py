@@ -31,6 +31,7 @@ SELECT_COLUMNS = """
     SELECT attname FROM pg_attribute WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped
        AND attidentity = '' AND attgenerated = ''
 """
+SELECT_FOREIGN_KEYS = "SELECT conname FROM pg_constraint WHERE conrelid = $1::text::regclass AND contype = 'f'"
 SELECT_SCANNED_TABLES = """
     SELECT relname FROM pg_stat_user_tables AS tables
      WHERE seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = tables.relid) >= $1
@@ -81,7 +82,7 @@ async def test_an_aggregate_scans_no_table(make_database: DatabaseFactory) -> No
 
 
 async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> None:
-    url, now = await make_database("saga-log", seed_sql=("SELECT 1",)), datetime.now(UTC)
+    url, now = await make_database("saga-log", seed_sql=("SELECT 1",)), datetime(2026, 3, 1, tzinfo=UTC)
     database = Database.open(url, 1, "test")
     log = PostgresSagaLog(database)
 
@@ -105,9 +106,11 @@ async def call_while_tables_grow(url: str, call: Callable[[str], Awaitable[None]
         await connection.execute("VACUUM ANALYZE")
         for table in keys:
             await connection.execute(f"ALTER TABLE {table} SET (autovacuum_enabled = false)")
+            # The copies need no parent rows, and checking them would count as reads.
+            for (name,) in await connection.fetch(SELECT_FOREIGN_KEYS, table):
+                await connection.execute(f"ALTER TABLE {table} DROP CONSTRAINT {name}")
         for number in range(CALLS_BEFORE_GROWTH):
             await call(f"before_{number}")
-        await connection.execute("SET session_replication_role = replica")  # Skips the checks of foreign keys.
         for table, key_columns in keys.items():
             await copy_row(connection, table, key_columns.split())
     await call("alone")
@@ -119,7 +122,7 @@ async def copy_row(connection: "asyncpg.Connection[asyncpg.Record]", table: str,
     columns = [name for (name,) in await connection.fetch(SELECT_COLUMNS, table)]
     values = [f"{name} || '_' || copy" if name in key_columns else name for name in columns]
     await connection.execute(
-        f"INSERT INTO {table} ({', '.join(columns)}) SELECT {', '.join(values)}"
+        f"INSERT INTO {table} ({', '.join(columns)}) SELECT {', '.join(values)}"  # noqa: S608
         f" FROM (SELECT * FROM {table} LIMIT 1) AS original, generate_series(1, {ROW_COUNT}) AS copy"
     )
 

@@ -258,7 +258,6 @@ class OutboxRelay:
         if not self._last_published:
             async with self._database.read() as connection:
                 await connection.execute(INSERT_MISSING_STREAMS, {"streams": list(self._groups_by_stream)})
-        self._server_id = self._database.server_id
         try:
             # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
             # cannot make the broker appear to be ahead.
@@ -322,6 +321,7 @@ class OutboxRelay:
     async def _load_stream_states(self, infos: Mapping[str, BrokerStreamInfo]) -> Mapping[str, OutboxStreamState]:
         last_numbers = {stream: infos[stream].last if stream in infos else 0 for stream in self._groups_by_stream}
         async with self._database.read() as connection:
+            self._server_id = self._database.server_id
             rows = await connection.execute(
                 SELECT_STREAM_STATES, {"streams": list(last_numbers), "lasts": list(last_numbers.values())}
             )
