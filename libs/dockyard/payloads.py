@@ -110,12 +110,6 @@ class Codec(Generic[T]):
             value: T = json_format.ParseDict(_known_fields(data, self.type.DESCRIPTOR), self.type())
         return value
 
-    def contains_nul(self, data: bytes) -> bool:
-        """Return whether a string in the result of `encode` has the character U+0000, which PostgreSQL cannot store."""
-        if self._is_protobuf:
-            return b"\0" in data and contains_nul(self.to_json(self.decode(data)))
-        return _has_escaped_nul(data)
-
     def check_type(self, value: T) -> None:
         """Raise `TypeError` if a value has another type."""
         if not isinstance(value, self.type):
@@ -269,8 +263,4 @@ def to_safe_text(value: object, length_max: int = ERROR_TEXT_LENGTH_MAX) -> str:
 
 def contains_nul(value: Any) -> bool:
     """Return whether a string in a JSON value has the character U+0000, which PostgreSQL cannot store."""
-    return _has_escaped_nul(msgspec.json.encode(value))
-
-
-def _has_escaped_nul(json: bytes) -> bool:
-    return rb"\u0000" in json.replace(rb"\\", b"")
+    return rb"\u0000" in msgspec.json.encode(value).replace(rb"\\", b"")

@@ -60,11 +60,12 @@ class Connection:
         self.keep_alive_seconds = idle_seconds_max / 4
         self._pooled = pooled
         self._sync = pooled.sync_connection
-        self._driver: asyncpg.Connection[Any] = self._sync.connection.driver_connection
+        self._dbapi: Any = self._sync.connection.dbapi_connection
+        self._driver: asyncpg.Connection[Any] = self._dbapi.driver_connection
         self._on_stale = on_stale
         self._settings_sql = settings_sql
-        # Whether statements belong to a transaction, and whether the server has been sent its BEGIN.
-        self._is_transactional = self._has_begun = False
+        # Whether statements belong to a transaction, whether the server has it open, and whether they are refused.
+        self._is_transactional = self._has_begun = self._has_ended = False
         # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
         self._transaction: RootTransaction | None = None
         self._savepoint: AsyncTransaction | None = None
@@ -239,7 +240,7 @@ class Connection:
             InDoubtError: If the connection was lost after the commit may have been sent.
         """
         await self._flush()
-        self._is_transactional = False
+        self._refuse_statements()
         if not self._has_begun:
             return
         if self.is_closed:
@@ -251,6 +252,8 @@ class Connection:
         except DATABASE_ERRORS as error:
             if is_connection_lost(error):
                 raise InDoubtError("the connection to the database was lost during a commit") from error
+            if self._prepare_as:
+                raise
             # A deferred constraint fails here, and an application expects the error that a session would raise.
             is_violation = isinstance(error, asyncpg.IntegrityConstraintViolationError)
             raise (exc.IntegrityError if is_violation else exc.DBAPIError)(command, None, error) from error
@@ -267,19 +270,25 @@ class Connection:
 
         If the task was cancelled, the connection is closed instead, so that the task does not wait for the server.
         """
-        self._is_transactional = False
-        if isinstance(error, Exception):
+        self._refuse_statements()
+        if isinstance(error, Exception) and self._has_begun and not self.is_closed:
             with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError):
-                await self._roll_back()
+                await self._send("ROLLBACK")
+                self._has_begun = False
         if self._has_begun or self.is_closed or not isinstance(error, Exception):
             await self.terminate()
 
-    async def _roll_back(self) -> None:
-        if self._has_begun and not self.is_closed:
-            async with self._driver_lock:
-                with self._using_driver():
-                    await self._driver.execute("ROLLBACK")
-            self._has_begun = False
+    def _refuse_statements(self) -> None:
+        """Keep a task that still uses the connection from sending a statement that would commit by itself."""
+        was_in_use, self._has_ended = not (self._has_ended or self.is_closed or self._sync.closed), True
+        if was_in_use and self._transaction is not None:
+            # A statement that SQLAlchemy has already queued now fails, or gets a transaction that never commits.
+            self._sync.dialect.set_isolation_level(self._dbapi, "READ COMMITTED")
+
+    async def _send(self, command: str) -> None:
+        async with self._driver_lock:
+            with self._using_driver():
+                await self._driver.execute(command)
 
     @contextmanager
     def _using_driver(self) -> Iterator[None]:
@@ -319,6 +328,8 @@ class Connection:
         """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
         self._used_at = _monotonic()
         async with self._driver_lock:
+            if self._has_ended:
+                raise RuntimeError("this transaction has ended; await all tasks that use it before its block ends")
             if self._is_transactional and not self._has_begun:
                 self._has_begun = True
                 with self._using_driver():
@@ -337,7 +348,7 @@ class Connection:
         """Make SQLAlchemy's statements and rollbacks part of the transaction. This sends nothing to the server."""
         if not self._is_transactional:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
-        if self._transaction is None:
+        if self._transaction is None and not self._has_ended:
             self._transaction = self._sync.execution_options(isolation_level="AUTOCOMMIT").begin()
             event.listen(self._sync, "before_cursor_execute", self._before_session_statement)
             event.listen(self._sync, "rollback", self._on_session_rollback)
@@ -346,11 +357,9 @@ class Connection:
         self, connection: Any, _cursor: object, statement: str, _values: object, context: ExecutionContext, _many: bool
     ) -> None:
         """Count a statement that SQLAlchemy is about to send, and make sure that it runs inside the transaction."""
-        if not self._is_transactional:
-            raise RuntimeError("this session's transaction has ended")
-        if self.is_closed:  # SQLAlchemy may have reconnected, and the statement would then commit by itself.
+        if self.is_closed:  # SQLAlchemy may have reconnected, and the statement would then run outside it.
             raise ConnectionLostError("the connection was closed")
-        connection.connection.dbapi_connection.run_async(lambda _: self._before_statement())
+        self._dbapi.run_async(lambda _: self._before_statement())
         if self._session is not None and not self.handler_session.is_flushing:
             self.handler_session.require_flushed()
             # A common table expression may write.
@@ -359,9 +368,10 @@ class Connection:
             self._is_streaming = True
             connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
 
-    def _on_session_rollback(self, connection: Any) -> None:
-        if self._has_begun and not self.is_closed:
-            connection.connection.dbapi_connection.run_async(lambda _: self._roll_back())
+    def _on_session_rollback(self, _connection: object) -> None:
+        """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""
+        if self._has_begun and not (self._has_ended or self.is_closed):
+            self._dbapi.run_async(lambda _: self._send("ROLLBACK AND CHAIN"))
 
 
 def quote_literal(text: str) -> str:

@@ -33,6 +33,7 @@ from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.two_phase import TwoPhaseResource
+from dockyard.payloads import contains_nul
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
@@ -240,7 +241,7 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         handler = self._get_handler(phase)
         result = await handler(tx, request)
         stored = encode_result(name_of(handler), result, self.action.result_codec)
-        if self.action.result_codec.contains_nul(stored.payload or b""):
+        if contains_nul(self.action.result_codec.to_json(result)):
             raise TypeError(f"the result of {name_of(handler)} has a NUL character, which a saga's log cannot store")
         return stored
 

@@ -1,5 +1,6 @@
 """Tests that SQLAlchemy ORM sessions share a transaction with the plain SQL statements on the same connection."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any
@@ -137,6 +138,41 @@ async def test_a_session_that_retries_on_a_lost_connection_commits_nothing(datab
 
     with pytest.raises(UnavailableError):
         await retry_after_the_loss()
+    assert await committed_ids(database) == []
+
+
+@pytest.mark.parametrize("use_session", [False, True])
+async def test_a_task_that_outlives_a_failed_transaction_commits_nothing(database: Database, use_session: bool) -> None:
+    async def add_later(connection: Connection, lamp_id: int) -> None:
+        await has_failed.wait()
+        await (connection.session.execute if use_session else connection.execute)(ADD, {"id": lamp_id})
+
+    async def fail_with_tasks_running() -> None:
+        async with database.transaction() as connection:
+            await connection.session.execute(ADD, {"id": 0})
+            tasks.extend(asyncio.create_task(add_later(connection, lamp_id)) for lamp_id in range(1, 20))
+            has_failed.set()
+            raise LookupError
+
+    has_failed, tasks = asyncio.Event(), list[asyncio.Task[None]]()
+    with pytest.raises(LookupError):
+        await fail_with_tasks_running()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    assert await committed_ids(database) == []
+
+
+async def test_queued_statements_of_a_failed_transaction_commit_nothing(database: Database) -> None:
+    async def add_concurrently() -> None:
+        async with database.transaction() as connection:
+            session = connection.session
+            await session.execute(ADD, {"id": 0})
+            tasks.extend(asyncio.create_task(session.execute(ADD, {"id": lamp_id})) for lamp_id in range(50))
+            await asyncio.gather(*tasks)
+
+    tasks: list[asyncio.Task[Any]] = []
+    with pytest.raises(IntegrityError):
+        await add_concurrently()
+    await asyncio.gather(*tasks, return_exceptions=True)
     assert await committed_ids(database) == []
 
 
