@@ -76,18 +76,20 @@ def follow_order(tx: Transaction, order: Order, event: object) -> None:
             tx.defer(mark_ended, order.id)
 
 
+# A `subscribe` handler for this topic would give each event its own transaction, and limit the throughput.
 @service.subscribe_batch(CHECKOUTS, *PARTICIPANT_EVENTS)
 async def track_progress(batch: Sequence[tuple[Transaction, Any]]) -> None:
-    """Log the participants' events, and lock and load the orders that the handlers below decide."""
+    """Log the participants' events, and decide the orders whose checkouts have ended."""
     shared = batch[0][0]
     await lock_checkouts(shared, [tx.id for tx, _ in batch])
     await record_progress(shared.connection, [_to_log_entry(tx.id, event) for tx, event in batch])
-    deciding = [tx.id for tx, event in batch if isinstance(event, (*CONFIRMING_EVENTS, *REJECTING_EVENTS))]
-    await orders.prefetch(shared, deciding)
+    deciding = [(tx, event) for tx, event in batch if isinstance(event, (*CONFIRMING_EVENTS, *REJECTING_EVENTS))]
+    await orders.prefetch(shared, [tx.id for tx, _ in deciding])
+    for tx, event in deciding:
+        await (confirm_order(tx) if isinstance(event, CONFIRMING_EVENTS) else close_order(tx, event))
 
 
-@service.subscribe(CHECKOUTS, *CONFIRMING_EVENTS)
-async def confirm_order(tx: Transaction, event: object) -> None:
+async def confirm_order(tx: Transaction) -> None:
     """Confirm the order after its last step."""
     order = await tx.load(Order, tx.id)
     try:
@@ -97,7 +99,6 @@ async def confirm_order(tx: Transaction, event: object) -> None:
         log.info("checkout aborted before its confirmation", extra={"order_id": order.id, "code": error.code})
 
 
-@service.subscribe(CHECKOUTS, *REJECTING_EVENTS)
 async def close_order(tx: Transaction, event: FailureEvent) -> None:
     """Reject or cancel the order once its first step is rejected or compensated."""
     order = await tx.load(Order, tx.id)
