@@ -331,12 +331,21 @@ async def test_a_try_in_flight_can_be_cancelled_without_its_result(url: str, con
         assert [await visas.send(UNDO, trip="t2"), consulate.call_names[-1]] == ["done", "withdraw"]
 
 
+TWO_LOCK_WAITERS = """
+    SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database() HAVING count(*) = 2
+"""
+
+
 async def test_two_replicas_repeat_one_call_and_record_it_once(visas: Replica, url: str, consulate: Consulate) -> None:
     consulate.gate.clear()
     async with open_replica(url, consulate) as other:
         sends = asyncio.gather(visas.send(), other.send())
         await visas.wait_for_calls("apply", "apply")
-        consulate.gate.set()
+        # Both wait for the step, so the second has begun its statement before the first records the result.
+        async with visas.running.context.unit() as unit:
+            await unit.connection.run("SELECT FROM barrier FOR UPDATE")
+            consulate.gate.set()
+            await until(lambda: visas.running.rows(TWO_LOCK_WAITERS))
         assert list(await sends) == ["done", "done"]
     assert (consulate.statuses, await visas.journal()) == ({"issued": 1}, ["applying", "granted immediate"])
 

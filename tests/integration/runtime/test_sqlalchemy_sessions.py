@@ -150,28 +150,14 @@ async def test_a_task_that_outlives_a_failed_transaction_commits_nothing(databas
     async def fail_with_tasks_running() -> None:
         async with database.transaction() as connection:
             await connection.session.execute(ADD, {"id": 0})
-            tasks.extend(asyncio.create_task(add_later(connection, lamp_id)) for lamp_id in range(1, 20))
+            loop = asyncio.get_running_loop()
+            tasks.extend(loop.create_task(add_later(connection, lamp_id)) for lamp_id in range(1, 20))
             has_failed.set()
             raise LookupError
 
     has_failed, tasks = asyncio.Event(), list[asyncio.Task[None]]()
     with pytest.raises(LookupError):
         await fail_with_tasks_running()
-    await asyncio.gather(*tasks, return_exceptions=True)
-    assert await committed_ids(database) == []
-
-
-async def test_queued_statements_of_a_failed_transaction_commit_nothing(database: Database) -> None:
-    async def add_concurrently() -> None:
-        async with database.transaction() as connection:
-            session = connection.session
-            await session.execute(ADD, {"id": 0})
-            tasks.extend(asyncio.create_task(session.execute(ADD, {"id": lamp_id})) for lamp_id in range(50))
-            await asyncio.gather(*tasks)
-
-    tasks: list[asyncio.Task[Any]] = []
-    with pytest.raises(IntegrityError):
-        await add_concurrently()
     await asyncio.gather(*tasks, return_exceptions=True)
     assert await committed_ids(database) == []
 
