@@ -60,7 +60,7 @@ class Connection:
         self.keep_alive_seconds = idle_seconds_max / 4
         self._pooled = pooled
         self._sync = pooled.sync_connection
-        self._dbapi: Any = self._sync.connection.dbapi_connection
+        self._dbapi = cast(Any, self._sync.connection.dbapi_connection)
         self._driver: asyncpg.Connection[Any] = self._dbapi.driver_connection
         self._on_stale = on_stale
         self._settings_sql = settings_sql
@@ -280,10 +280,10 @@ class Connection:
 
     def _refuse_statements(self) -> None:
         """Keep a task that still uses the connection from sending a statement that would commit by itself."""
-        was_in_use, self._has_ended = not (self._has_ended or self.is_closed or self._sync.closed), True
-        if was_in_use and self._transaction is not None:
+        if self._transaction is not None and not (self._has_ended or self.is_closed or self._sync.closed):
             # A statement that SQLAlchemy has already queued now fails, or gets a transaction that never commits.
             self._sync.dialect.set_isolation_level(self._dbapi, "READ COMMITTED")
+        self._has_ended = True
 
     async def _send(self, command: str) -> None:
         async with self._driver_lock:
