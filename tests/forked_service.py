@@ -24,9 +24,12 @@ from dockyard.service import serve
 from dockyard_cli.local.polling import wait_until
 from lab import run_without_safeguards
 from shop.service_names import SERVICE_NAMES
+from shop.topics import TOPICS
 
 READY_TIMEOUT_SECONDS = 60.0
 EXIT_TIMEOUT_SECONDS = 60.0
+# If this variable is set, each topic gets a subscriber that never runs, so no event is purged.
+KEEP_EVENTS_ENV = "TEST_KEEP_EVENTS"
 
 context = multiprocessing.get_context("forkserver")
 context.set_forkserver_preload(
@@ -75,6 +78,8 @@ def _serve(
     os.dup2(descriptor, 2)
     definition = serve.load_definition(service)
     set_clock_ahead(clock_offset_seconds)
+    for topic in TOPICS if environ.get(KEEP_EVENTS_ENV) else ():
+        topic.subscribers += ("absent",)
     threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
     sys.exit(run_without_safeguards.main(disabled_feature, service) if disabled_feature else serve.main(definition, []))
 
@@ -100,6 +105,7 @@ class ForkedService:
     Attributes:
         disabled_feature: The names of the safeguards to run without, or "" to keep all of them.
         clock_offset_seconds: How far the service's clock is ahead of the real time.
+        keeps_events: If true, the service purges no event that it has published.
     """
 
     def __init__(self, service: str, environ: Mapping[str, str], url: str, log: Path) -> None:
@@ -109,6 +115,7 @@ class ForkedService:
         self._log = log
         self.disabled_feature = ""
         self.clock_offset_seconds = 0.0
+        self.keeps_events = False
         self._process: BaseProcess | None = None
         self._pipe: Connection[str, str] | None = None
 
@@ -120,6 +127,7 @@ class ForkedService:
         assert self._process is None or not self._process.is_alive(), f"{self.service} is running"
         fields = {"failpoint": failpoint, **settings}
         environ = self._environ | {f"DOCKYARD_{self.service.upper()}_{name.upper()}": fields[name] for name in fields}
+        environ |= {KEEP_EVENTS_ENV: "1"} if self.keeps_events else {}
         self._pipe, pipe = context.Pipe()
         arguments = (self.service, self.disabled_feature, environ, str(self._log), self.clock_offset_seconds, pipe)
         self._process = context.Process(target=_serve, args=arguments, daemon=True)

@@ -132,8 +132,11 @@ async def test_trimming_is_reported_and_keeps_newer_events(broker: BrokerUnderTe
     await broker.trim({STREAM: 290})
     assert await broker.commit_offsets("g", {STREAM: 290}) == {STREAM: 290}
     assert (await broker.describe_streams([STREAM]))[STREAM].is_intact("w", 290, 300)
-    assert (await broker.describe_streams([STREAM]))[STREAM].count < 300
-    assert [number for number, _ in await read(broker, 290)] == list(range(291, 301))
+    assert (await broker.describe_streams([STREAM]))[STREAM].count == 10
+    assert [number for number, _ in await read(broker)] == list(range(291, 301))
+    await broker.trim({STREAM: 300})
+    info = (await broker.describe_streams([STREAM]))[STREAM]
+    assert (info.is_intact("w", 300, 300), info.count, info.last_event_id) == (True, 0, "300")
 
 
 async def open_request(broker: BrokerUnderTest) -> str:

@@ -21,6 +21,7 @@ class _MemoryBrokerStream:
     added_at: dict[int, float] = field(default_factory=dict)
     offsets: dict[str, int] = field(default_factory=dict)
     verification_request: str = ""
+    last_event_id: str = ""
 
 
 class MemoryBroker:
@@ -52,6 +53,7 @@ class MemoryBroker:
             stream.events |= dict(enumerate(events, start=after + 1))
             stream.added_at |= dict.fromkeys(range(after + 1, after + 1 + len(events)), self._clock.monotonic())
             stream.last = after + len(events)
+            stream.last_event_id = events[-1].id if events else stream.last_event_id
         return stream.last
 
     async def request_verification(self, streams: Collection[str]) -> None:
@@ -102,7 +104,7 @@ class MemoryBroker:
 
 def _stream_info(stream: _MemoryBrokerStream) -> BrokerStreamInfo:
     first = min(stream.events, default=stream.last + 1)
-    newest = stream.events[stream.last].id if stream.last in stream.events else ""
+    newest = stream.last_event_id
     return BrokerStreamInfo(
         stream.writer, first, stream.last, len(stream.events), newest, dict(stream.offsets), stream.verification_request
     )

@@ -21,7 +21,7 @@ class BrokerStreamInfo:
         first: Number of the oldest retained event, or `last + 1` if the stream is empty.
         last: Number of the newest event ever published, even if it is no longer retained.
         count: Number of retained events.
-        last_event_id: ID of the event numbered `last`, or "" if it is no longer retained.
+        last_event_id: ID of the event numbered `last`, even if it has been trimmed, or "" if it is lost.
         group_offsets: The offset that each consumer group has committed.
         verification_request: ID of the newest request to verify the stream, or "" if none is waiting.
     """
@@ -81,7 +81,7 @@ class BrokerPublisher(Protocol):
         ...
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
-        """Allow the broker to delete each stream's events up to an offset that all consumer groups have passed."""
+        """Delete all of each stream's events up to an offset that all consumer groups have passed."""
         ...
 
 

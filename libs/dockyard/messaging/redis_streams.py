@@ -22,8 +22,6 @@ from dockyard.telemetry.logs import get_logger
 # Shorter than the client's timeout, which also applies to blocking reads.
 BLOCK_SECONDS_MAX = 10.0
 
-# Number of consumed entries that stay in each stream for debugging.
-RETAINED_ENTRIES = 100
 # Lua numbers are doubles. A stream with an entry ID beyond this limit was not written by a relay.
 ENTRY_NUMBER_MAX = 2**53
 # A longer value is not a time in Unix milliseconds, and `int` refuses very long ones.
@@ -34,6 +32,7 @@ TIMESTAMP_DIGITS_MAX = 16
 STREAM_PREFIX, METADATA_PREFIX = "{}:stream:", "{}:notes:"
 PROBE_STREAM = "probe"
 WRITER_FIELD, TRIMMED_FIELD, GROUP_PREFIX = "writer", "trimmed", "group:"
+TRIMMED_EVENT_FIELD = "trimmed_event"
 REQUESTED_FIELD, VERIFIED_FIELD = "requested", "verified"
 _ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
 
@@ -56,6 +55,15 @@ for at = 2, #ARGV, 7 do
                'traceparent', ARGV[at + 5], 'data', ARGV[at + 6], 'added', now)
 end
 return ends
+"""
+# Deletes the entries up to number ARGV[1]. The number and ID of the last one stay in the metadata, because the relay
+# compares them with its outbox to detect a restored database.
+TRIM_SCRIPT = f"""
+local number = ARGV[1]
+local last = redis.call('XRANGE', KEYS[1], number .. '-0', number .. '-0')[1]
+redis.call('XTRIM', KEYS[1], 'MINID', number .. '-1')
+redis.call('HSET', KEYS[2], '{TRIMMED_FIELD}', number)
+if last then redis.call('HSET', KEYS[2], '{TRIMMED_EVENT_FIELD}', number .. ':' .. (last[2][4] or '')) end
 """
 
 log = get_logger(__name__)
@@ -168,13 +176,10 @@ class RedisStreamsBroker:
         await self._set_metadata(VERIFIED_FIELD, requests)
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
-        """Delete Redis stream entries that all groups have read, except recent ones, and record the offset."""
+        """Delete Redis stream entries that all groups have read, and record the offset."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in offsets.items():
-                pipeline.hset(self._metadata_prefix + stream, TRIMMED_FIELD, str(number))
-                pipeline.xtrim(
-                    self._stream_prefix + stream, minid=f"{max(0, number - RETAINED_ENTRIES)}-0", approximate=True
-                )
+                pipeline.eval(TRIM_SCRIPT, 2, self._stream_prefix + stream, self._metadata_prefix + stream, number)
             await pipeline.execute()
 
     async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
@@ -254,13 +259,14 @@ def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]
     last, first_entry, last_entry = _entry_number(info["last-generated-id"]), info["first-entry"], info["last-entry"]
     metadata = {_decode(name): _decode(value) for name, value in raw_metadata.items()}
     last_fields = last_entry[1] if last_entry and _entry_number(last_entry[0]) == last else None
+    trimmed_number, _, trimmed_id = metadata.get(TRIMMED_EVENT_FIELD, "").partition(":")
     return BrokerStreamInfo(
         writer=metadata.get(WRITER_FIELD, ""),
         first=_entry_number(first_entry[0]) if first_entry else last + 1,
         last=last,
         # An entry without an ID is not an event, so it counts as a missing one.
         count=info["length"] - (last_fields is not None and b"id" not in last_fields),
-        last_event_id=_decode((last_fields or {}).get(b"id", b"")),
+        last_event_id=trimmed_id if trimmed_number == str(last) else _decode((last_fields or {}).get(b"id", b"")),
         group_offsets={
             name.removeprefix(GROUP_PREFIX): int(value)
             for name, value in metadata.items()

@@ -2,7 +2,7 @@
 
 The outbox table is the source of truth. Each stream's events are numbered without gaps, so the relay can detect that
 the broker has lost events and publish the stream again. An event is purged only after every subscriber that its topic
-declares has read it. See docs/patterns.md.
+declares has read it: first from the broker, and then from the outbox. See docs/patterns.md.
 """
 
 import asyncio
@@ -298,6 +298,8 @@ class OutboxRelay:
         if info is None or not info.is_intact(state.writer, state.consumed_up_to, state.last_number):
             await self._reset_stream(stream, state, info)
             return state.consumed_up_to, state.consumed_up_to
+        # A failover of the broker can bring back events that were trimmed.
+        self._purged[stream] = min(self._purged[stream], info.first - 1)
         # A group without a committed offset is at 0.
         offsets = {group: info.group_offsets.get(group, 0) for group in self._groups_by_stream[stream]}
         self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
@@ -321,6 +323,8 @@ class OutboxRelay:
     async def _load_stream_states(self, infos: Mapping[str, BrokerStreamInfo]) -> Mapping[str, OutboxStreamState]:
         last_numbers = {stream: infos[stream].last if stream in infos else 0 for stream in self._groups_by_stream}
         async with self._database.read() as connection:
+            if self._server_id != self._database.server_id:
+                self._purged = dict.fromkeys(self._purged, 0)  # The new server may still have purged rows.
             self._server_id = self._database.server_id
             rows = await connection.execute(
                 SELECT_STREAM_STATES, {"streams": list(last_numbers), "lasts": list(last_numbers.values())}
@@ -345,6 +349,7 @@ class OutboxRelay:
         return OutboxStreamState(state.writer, last_number, last_number)
 
     async def _purge(self, offsets: Mapping[str, int]) -> None:
+        """Delete consumed events. The broker goes first, so an event that has left the outbox has left both."""
         purgeable = {stream: number for stream, number in offsets.items() if number > self._purged[stream]}
         if not purgeable:
             return

@@ -8,6 +8,7 @@ all of them.
 import asyncio
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from typing import Any
 
 import grpc
@@ -122,22 +123,26 @@ def duplicate_submission(harness: CoordinationHarness, coordination: str) -> Non
 
 def duplicate_messages(harness: CoordinationHarness, coordination: str) -> None:
     """Duplicate the messages of a confirmed order and of a compensated one, and check that nothing changes."""
-    for ship_to in (SERVED_ADDRESS, UNSERVED_ADDRESS):
-        request = harness.make_request(coordination, ship_to=ship_to)
-        if coordination == "choreographed":
-            _deliver_to_two_replicas(harness, request)
-        order = harness.place_and_wait(request)
-        order_id = order["order_id"]
-        records = harness.settled_records(order_id)
-        if coordination == "choreographed":
-            _redeliver_after_settling(harness, order_id)
-        else:
-            _resend_commands(harness, coordination, order, ship_to)
-        records_after = harness.settled_records(order_id)
-        expect(
-            records_after == records, f"a duplicate changed the records of {order_id}: {records_after}, not {records}"
-        )
-        harness.check(coordination, order_id)
+    with harness.keeping_events() if coordination == "choreographed" else nullcontext():
+        order_ids = [_duplicate(harness, coordination, ship_to) for ship_to in (SERVED_ADDRESS, UNSERVED_ADDRESS)]
+    harness.check(coordination, *order_ids)
+
+
+def _duplicate(harness: CoordinationHarness, coordination: str, ship_to: Mapping[str, str]) -> str:
+    """Place an order, duplicate its messages, check that its records stay the same, and return its id."""
+    request = harness.make_request(coordination, ship_to=ship_to)
+    if coordination == "choreographed":
+        _deliver_to_two_replicas(harness, request)
+    order = harness.place_and_wait(request)
+    order_id: str = order["order_id"]
+    records = harness.settled_records(order_id)
+    if coordination == "choreographed":
+        _redeliver_after_settling(harness, order_id)
+    else:
+        _resend_commands(harness, coordination, order, ship_to)
+    records_after = harness.settled_records(order_id)
+    expect(records_after == records, f"a duplicate changed the records of {order_id}: {records_after}, not {records}")
+    return order_id
 
 
 def _deliver_to_two_replicas(harness: CoordinationHarness, request: OrderSubmission) -> None:

@@ -144,6 +144,7 @@ class CoordinationHarness:
         url = f"http://{HOST}:{ports['admin_http_port']}"
         other = ForkedService(service, environ, url, self.platform.home.log(f"{service}-other"))
         other.disabled_feature = self.services[service].disabled_feature
+        other.keeps_events = self.services[service].keeps_events
         other.start(**{**self._settings.get(service, {}), **ports})
         first = environ[f"DOCKYARD_{service.upper()}_INTERNAL_GRPC_PORT"]
         return other, f"ipv4:{HOST}:{first},{HOST}:{ports['internal_grpc_port']}"
@@ -440,6 +441,20 @@ class CoordinationHarness:
         """Publish an event through the outbox of its source service."""
         service = event.source.rpartition("/")[2]
         asyncio.run(_write_to_outbox(self.platform.database_urls[service], event))
+
+    @contextmanager
+    def keeping_events(self) -> Iterator[None]:
+        """Keep consumed events in the broker during the block, as a subscriber that is down would."""
+        self._restart_publishers(keeps_events=True)
+        try:
+            yield
+        finally:
+            self._restart_publishers(keeps_events=False)
+
+    def _restart_publishers(self, *, keeps_events: bool) -> None:
+        for service in MESSAGING_SERVICES:
+            self.services[service].keeps_events = keeps_events
+            self.restart(service)
 
     @contextmanager
     def second_replicas(self) -> Iterator[None]:

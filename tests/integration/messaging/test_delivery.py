@@ -143,7 +143,8 @@ async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarnes
     replica = harness.new_consumer(HOTELS_GROUP, clock)
     await replica.step(0.01)
     await harness.send(*numbered_events(5))
-    await harness.deliver()
+    await harness.publish()
+    await harness.consume()
     await replica._run_once()
     assert clock.sleeps == [CONFLICT_BACKOFF_SECONDS]
     await harness.send(*numbered_events(2, after=5))
@@ -165,7 +166,8 @@ async def test_a_replica_that_made_progress_does_not_back_off(harness: Messaging
     await harness.publish()
     await replica._run_once()
     await harness.send(*numbered_events(2, after=2))
-    await harness.deliver()
+    await harness.publish()
+    await harness.consume()
     await replica._run_once()
     assert clock.sleeps == []
     await replica._run_once()
