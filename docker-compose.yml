@@ -102,11 +102,17 @@ services:
     network_mode: none
     volumes: &all-secrets
       - order-secrets:/secrets/order
+      - order-owner-secrets:/secrets/order-owner
       - payment-secrets:/secrets/payment
+      - payment-owner-secrets:/secrets/payment-owner
       - inventory-secrets:/secrets/inventory
+      - inventory-owner-secrets:/secrets/inventory-owner
       - shipping-secrets:/secrets/shipping
+      - shipping-owner-secrets:/secrets/shipping-owner
       - cart-secrets:/secrets/cart
+      - cart-owner-secrets:/secrets/cart-owner
       - psp-secrets:/secrets/psp
+      - psp-owner-secrets:/secrets/psp-owner
       - postgres-secrets:/secrets/postgres
       - redis-secrets:/secrets/redis
       - tools-secrets:/secrets/tools
@@ -177,14 +183,17 @@ services:
     volumes: *all-secrets
     networks: [order-data]
 
-  # The services, each after its migration. They publish no port, because clients call the gateway.
+  # The services, each after its migration, which alone has the password of the database's owner.
+  # They publish no port, because clients call the gateway.
   # `--profile replicas` starts second replicas that have their own names. Any replica can serve any request.
 
   order-schema:
     <<: *migration
     command: [order, migrate]
-    environment: {DOCKYARD_ORDER_DATABASE_URL_FILE: /secrets/database_url}
-    volumes: ["order-secrets:/secrets:ro"]
+    environment:
+      DOCKYARD_ORDER_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_ORDER_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["order-secrets:/secrets:ro", "order-owner-secrets:/owner:ro"]
     mem_limit: 256m
     networks: [order-data]
 
@@ -235,8 +244,10 @@ services:
   payment-schema:
     <<: *migration
     command: [payment, migrate]
-    environment: {DOCKYARD_PAYMENT_DATABASE_URL_FILE: /secrets/database_url}
-    volumes: ["payment-secrets:/secrets:ro"]
+    environment:
+      DOCKYARD_PAYMENT_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_PAYMENT_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["payment-secrets:/secrets:ro", "payment-owner-secrets:/owner:ro"]
     mem_limit: 192m
     networks: [payment-data]
 
@@ -286,8 +297,10 @@ services:
   inventory-schema:
     <<: *migration
     command: [inventory, migrate]
-    environment: {DOCKYARD_INVENTORY_DATABASE_URL_FILE: /secrets/database_url}
-    volumes: ["inventory-secrets:/secrets:ro"]
+    environment:
+      DOCKYARD_INVENTORY_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_INVENTORY_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["inventory-secrets:/secrets:ro", "inventory-owner-secrets:/owner:ro"]
     mem_limit: 192m
     networks: [inventory-data]
 
@@ -332,8 +345,10 @@ services:
   shipping-schema:
     <<: *migration
     command: [shipping, migrate]
-    environment: {DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url}
-    volumes: ["shipping-secrets:/secrets:ro"]
+    environment:
+      DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_SHIPPING_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["shipping-secrets:/secrets:ro", "shipping-owner-secrets:/owner:ro"]
     mem_limit: 192m
     networks: [shipping-data]
 
@@ -378,8 +393,10 @@ services:
   cart-schema:
     <<: *migration
     command: [cart, migrate]
-    environment: {DOCKYARD_CART_DATABASE_URL_FILE: /secrets/database_url}
-    volumes: ["cart-secrets:/secrets:ro"]
+    environment:
+      DOCKYARD_CART_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_CART_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["cart-secrets:/secrets:ro", "cart-owner-secrets:/owner:ro"]
     mem_limit: 192m
     networks: [cart-data]
 
@@ -423,8 +440,10 @@ services:
   psp-schema:
     <<: *migration
     command: [psp, migrate]
-    environment: {DOCKYARD_PSP_DATABASE_URL_FILE: /secrets/database_url}
-    volumes: ["psp-secrets:/secrets:ro"]
+    environment:
+      DOCKYARD_PSP_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_PSP_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["psp-secrets:/secrets:ro", "psp-owner-secrets:/owner:ro"]
     mem_limit: 192m
     networks: [psp-data]
 
@@ -657,11 +676,17 @@ volumes:
   postgres-data:
   prometheus-data:
   order-secrets:
+  order-owner-secrets:
   payment-secrets:
+  payment-owner-secrets:
   inventory-secrets:
+  inventory-owner-secrets:
   shipping-secrets:
+  shipping-owner-secrets:
   cart-secrets:
+  cart-owner-secrets:
   psp-secrets:
+  psp-owner-secrets:
   postgres-secrets:
   redis-secrets:
   tools-secrets:

@@ -59,6 +59,7 @@ COPY --from=cli /srv /srv
 # One directory for each owner of secrets. A new volume inherits the owner of the directory on which it is first mounted.
 RUN services=$(python -c 'from dockyard_cli import System; print(*System.find().services)') \
  && for owner in $services postgres redis prometheus tools; do mkdir -p "/secrets/$owner"; done \
+ && for service in $services; do mkdir "/secrets/$service-owner"; done \
  && chown -R 65532:65532 /secrets && chmod 700 /secrets
 USER 65532:65532
 ENTRYPOINT ["dockyard"]

@@ -11,7 +11,9 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
 
+from dockyard.db.roles import build_grant_statement
 from dockyard.db.schema import migrate
+from dockyard_cli.local.platform import LocalPlatform
 
 T = TypeVar("T")
 
@@ -89,7 +91,7 @@ class TempDatabaseManager:
             parts = urlsplit(url)
             await self.drop(parts.path[1:])
             if parts.username != urlsplit(self.url).username:
-                await self._execute(f"DROP ROLE IF EXISTS {parts.username}")
+                await self._execute(f"DROP ROLE IF EXISTS {parts.username}, {parts.username}_owner")
 
     async def drop_all(self) -> None:
         query = "SELECT datname FROM pg_database WHERE datdba = (SELECT oid FROM pg_roles WHERE rolname = $1)"
@@ -144,6 +146,12 @@ class TempDatabaseManager:
     async def _close(self) -> None:
         if self._connection is not None:
             await self._connection.close()
+
+
+async def change_schema(platform: LocalPlatform, service: str, *statements: str) -> None:
+    """Run statements in a platform's database as a migration would: as the owner, which then grants the privileges."""
+    grant = build_grant_statement(urlsplit(platform.database_urls[service]).username or "")
+    await _execute_all(platform.database_owner_urls[service], *statements, grant)
 
 
 async def _execute_all(url: str, *statements: str) -> None:

@@ -98,6 +98,7 @@ prometheusRule:
 services:
   order:
     existingSecret: "order-secrets"
+    existingOwnerSecret: "order-owner-secrets"
     hosts: ["order.example.com"]
     grpcHosts: []
     cpu: "500m"
@@ -135,6 +136,7 @@ services:
     developmentEnv: {}
   payment:
     existingSecret: "payment-secrets"
+    existingOwnerSecret: "payment-owner-secrets"
     hosts: ["payment.example.com"]
     grpcHosts: []
     cpu: "250m"
@@ -176,6 +178,7 @@ services:
       DOCKYARD_PAYMENT_PEERS: "{\"order\": \"order-grpc:9111\", \"psp\": \"http://psp:8109\"}"
   inventory:
     existingSecret: "inventory-secrets"
+    existingOwnerSecret: "inventory-owner-secrets"
     hosts: ["inventory.example.com"]
     grpcHosts: []
     cpu: "200m"
@@ -213,6 +216,7 @@ services:
     developmentEnv: {}
   shipping:
     existingSecret: "shipping-secrets"
+    existingOwnerSecret: "shipping-owner-secrets"
     hosts: ["shipping.example.com"]
     grpcHosts: []
     cpu: "150m"
@@ -250,6 +254,7 @@ services:
     developmentEnv: {}
   cart:
     existingSecret: "cart-secrets"
+    existingOwnerSecret: "cart-owner-secrets"
     hosts: ["cart.example.com"]
     grpcHosts: []
     cpu: "100m"
@@ -286,6 +291,7 @@ services:
     developmentEnv: {}
   psp:
     existingSecret: "psp-secrets"
+    existingOwnerSecret: "psp-owner-secrets"
     hosts: []
     grpcHosts: []
     cpu: "100m"

@@ -45,7 +45,9 @@ async def time_page(http: httpx.AsyncClient, path: str) -> float:
 
 
 async def store_orders(platform: LocalPlatform, count: int) -> None:
-    connection = await asyncpg.connect(platform.database_urls["order"], server_settings={"statement_timeout": "0"})
+    connection = await asyncpg.connect(
+        platform.database_owner_urls["order"], server_settings={"statement_timeout": "0"}
+    )
     for table, key in (("saga_log", "saga_id"), ("order_view", "order_id"), ("sagas", "saga_id")):
         await connection.execute(COPY_ORDERS.format(table=table, key=key), count)
         await connection.execute(f"ANALYZE {table}")

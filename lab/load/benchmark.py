@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any
 
-from dockyard_cli import PlatformEndpoints
+from dockyard_cli import LocalPlatform, PlatformEndpoints
 from lab.load.closed_loop import LoadResults
 from lab.load.database_usage import CommitAndStatementCounts, count_commits_before_response, fetch_database_usage
 from lab.load.order_generator import BENCHMARK_SHARES, OrderSize
@@ -113,8 +113,9 @@ class Benchmark:
 
         This needs the PostgreSQL server that `dockyard up` started.
         """
-        urls, postgres_pid = self._runner.platform.database_urls, self._runner.pids[POSTGRES]
-        return await measure_baseline(urls, postgres_pid, concurrency, seconds, self._clock)
+        platform, postgres_pid = self._runner.platform, self._runner.pids[POSTGRES]
+        assert isinstance(platform, LocalPlatform)
+        return await measure_baseline(platform.database_owner_urls, postgres_pid, concurrency, seconds, self._clock)
 
 
 def compute_usage_rates(

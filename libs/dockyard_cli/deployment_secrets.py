@@ -25,9 +25,11 @@ from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certifi
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
+    DatabaseUrls,
     build_database_url,
     can_connect,
     database_name,
+    owner_role,
     provision_databases,
 )
 from dockyard_cli.local.redis import new_namespace
@@ -47,6 +49,8 @@ DEVELOPMENT_KEY_FILE = "auth_development_key"
 CA_KEY_PAIR_FILE = "authority.pem"
 # The PostgreSQL admin URL. It is stored next to the password file and contains the same password.
 ADMIN_URL_FILE = "admin_url"
+# The URL of the role that owns a service's database. It has its own directory, which only the migration gets.
+OWNER_URL_FILE = "database_owner_url"
 # The audit's read-only role, which is the same in every database.
 READONLY_ROLE = "dockyard_reader"
 DIRECTORY_HINT = "choose another directory"
@@ -99,7 +103,8 @@ class SecretsDirectory:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not self._directory.stat().st_mode & GROUP_OTHER_PERMISSIONS:
             return
-        unexpected = {path.name for path in self._directory.iterdir()} - {*self._system.services, *NON_SERVICE_OWNERS}
+        expected = {*self._system.services, *map(owner_directory, self._system.services), *NON_SERVICE_OWNERS}
+        unexpected = {path.name for path in self._directory.iterdir()} - expected
         if unexpected:
             raise HostEnvironmentError(
                 f"{self._directory} is accessible to other users and also contains {min(unexpected)}: "
@@ -141,6 +146,7 @@ class SecretsDirectory:
             logins[name] = self._parse_login(
                 name, "database_url", self._get_or_create(created, name, "database_url", url)
             )
+            self._get_or_create(created, owner_directory(name), OWNER_URL_FILE, _build_owner_url(logins[name]))
             if service.uses_redis:
                 self._get_or_create(created, name, "redis_url", f"redis://:{quote(redis_password)}@{servers.redis}/0")
                 self._get_or_create(created, name, "redis_namespace", namespace)
@@ -255,42 +261,56 @@ class SecretsDirectory:
         created.append(_write_atomically(path, value))
         return value
 
-    async def create_databases(self) -> Mapping[str, str]:
+    async def create_databases(self) -> Mapping[str, DatabaseUrls]:
         """Create the roles and databases named in the services' URLs, and the read-only roles for the audit.
 
         Returns:
-            The database URL of each service, by service name.
+            The database URLs of each service, by service name.
         """
+        logins = {name: self._read_login(name, "database_url") for name in self._system.services}
         owners = {
-            name: self._parse_login(name, "database_url", self._read(name, "database_url"))
-            for name in self._system.services
+            name: self._read_login(owner_directory(name), OWNER_URL_FILE)
+            for name in logins
+            if (self._directory / owner_directory(name) / OWNER_URL_FILE).exists()
         }
         admin_url, hint = self._read(POSTGRES, ADMIN_URL_FILE), f"correct {self._directory / POSTGRES / ADMIN_URL_FILE}"
-        await provision_databases(admin_url, [self._database_spec(name, owner) for name, owner in owners.items()], hint)
-        await self._check_logins(owners.values())
-        readers = self._readonly_logins(owners)
+        specs = [self._database_spec(name, login, owners.get(name)) for name, login in logins.items()]
+        provisioned = await provision_databases(admin_url, specs, hint)
+        owners = {name: owner for name, owner in owners.items() if provisioned[name].owner}
+        await self._check_logins([*logins.values(), *owners.values()])
+        readers, grantors = self._readonly_logins(logins), logins | owners
         await create_readonly_roles(
             admin_url,
-            [ReadOnlyDatabaseRole(login.role, login.password, owners[name].url) for name, login in readers],
+            [ReadOnlyDatabaseRole(login.role, login.password, grantors[name].url) for name, login in readers],
             hint,
         )
         await self._check_logins(login for _, login in readers)
-        return {name: owner.url for name, owner in owners.items()}
+        return {name: DatabaseUrls(logins[name].url, owners[name].url if name in owners else "") for name in logins}
 
-    def _database_spec(self, service: str, owner: DatabaseLogin) -> DatabaseSpec:
-        if owner.role != owner.database:
-            raise HostEnvironmentError(f"{owner.path}: the role and the database must have the same name")
-        return DatabaseSpec(service, owner.database, owner.password)
+    def _read_login(self, directory: str, name: str) -> DatabaseLogin:
+        return self._parse_login(directory, name, self._read(directory, name))
 
-    def _readonly_logins(self, owners: Mapping[str, DatabaseLogin]) -> Sequence[tuple[str, DatabaseLogin]]:
+    def _database_spec(self, service: str, login: DatabaseLogin, owner: DatabaseLogin | None) -> DatabaseSpec:
+        if login.role != login.database:
+            raise HostEnvironmentError(f"{login.path}: the role and the database must have the same name")
+        spec = DatabaseSpec(service, login.database, login.password, owner.password if owner else "")
+        if owner and (owner.role, owner.database) != (spec.owner, spec.name):
+            raise HostEnvironmentError(f"{owner.path}: the role must be {spec.owner}, and the database {spec.name}")
+        return spec
+
+    def _readonly_logins(self, services: Mapping[str, DatabaseLogin]) -> Sequence[tuple[str, DatabaseLogin]]:
         """Return the read-only database logins in the CLI's deployment file (`target.json`), with their services.
 
-        A login that uses the database owner's role is left out.
+        A login that uses the role of the service or of the owner is left out.
         """
         self._read(TOOLS, TARGET_FILE)
         urls = RemoteDeployment.from_file(self._directory / TOOLS / TARGET_FILE).database_urls
-        readers = [(name, self._parse_login(TOOLS, TARGET_FILE, url)) for name, url in urls.items() if name in owners]
-        return [(name, login) for name, login in readers if login.role != owners[name].role]
+        readers = [(name, self._parse_login(TOOLS, TARGET_FILE, url)) for name, url in urls.items() if name in services]
+        return [
+            (name, login)
+            for name, login in readers
+            if login.role not in (services[name].role, owner_role(login.database))
+        ]
 
     async def _check_logins(self, logins: Iterable[DatabaseLogin]) -> None:
         """Connect with each database login, and raise `HostEnvironmentError` for the first one that fails."""
@@ -332,6 +352,15 @@ class SecretsDirectory:
         if not text:
             raise HostEnvironmentError(f"{path} is empty or not text: restore it, or delete it to generate a new one")
         return text
+
+
+def owner_directory(service: str) -> str:
+    """Return the name of the directory that has the URL of the owner of a service's database."""
+    return f"{service}-owner"
+
+
+def _build_owner_url(login: DatabaseLogin) -> str:
+    return build_database_url(login.url, login.database, owner_role(login.database), _generate_password())
 
 
 def _write_atomically(path: Path, text: str) -> Path:

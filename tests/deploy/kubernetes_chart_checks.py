@@ -46,6 +46,8 @@ def render(**values: Any) -> list[Manifest]:
         ({"settings": {"AUTH_DEVELOPMENT_KEY": "key"}}, "AUTH_DEVELOPMENT_KEY is not allowed"),
         ({"services": {"payment": {"settings": {"PSP_API_KEY": "key"}}}}, "put it into the Secret payment-secrets"),
         ({"services": {"order": {"env": {"DOCKYARD_ORDER_DATABASE_URL": "url"}}}}, "DATABASE_URL is secret"),
+        ({"settings": {"DATABASE_OWNER_URL": "url"}}, "is only for the migration"),
+        ({"services": {"order": {"existingOwnerSecret": "order-secrets"}}}, "is the service's own Secret"),
         ({"settings": {"DOCKYARD_ORDER_LOG_LEVEL": "INFO"}}, "has a prefix"),
         ({"image": {"repository": "example.com:5000/shop:1", "tag": "1"}}, "includes a tag"),
         ({"ingress": {"enabled": True}}, "ingress.tlsSecretName is missing"),

@@ -376,11 +376,25 @@ def test_the_development_console_follows_the_components(tree: Path) -> None:
 
 
 @pytest.mark.parametrize("path", OVERLAYS, indirect=True)
+def test_only_the_migration_gets_the_password_of_the_database_owner(manifests: Sequence[Manifest]) -> None:
+    for name, item in service_deployments(manifests).items():
+        spec = item["spec"]["template"]["spec"]
+        (owner,) = (volume for volume in spec["volumes"] if "-owner-" in volume.get("secret", {}).get("secretName", ""))
+        migration, service = (
+            {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+            for container in (*spec["initContainers"], *spec["containers"])
+        )
+        assert migration.keys() & service.keys() == {"secrets"}, name
+        assert [variable["value"] for variable in spec["initContainers"][0]["env"]] == [
+            f"{migration[owner['name']]}/database_owner_url"
+        ]
+
+
 def test_referenced_secrets_accounts_and_volumes_exist(manifests: Sequence[Manifest]) -> None:
     # The user creates the certificates, and in production also the services' secrets.
     secrets = {f"{name}-tls" for name in (*service_deployments(manifests), "tools")}
     secrets |= set(filter_by_kind(manifests, "Secret")) or {
-        f"{name}-secrets" for name in service_deployments(manifests)
+        f"{name}{part}-secrets" for name in service_deployments(manifests) for part in ("", "-owner")
     }
     for name, pod in pod_templates(manifests).items():
         mounted = {volume["secret"]["secretName"] for volume in pod["spec"]["volumes"] if "secret" in volume}

@@ -8,6 +8,7 @@ from functools import cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import yaml
@@ -213,11 +214,25 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
     assert (result.returncode, set(result.stdout.splitlines())) == ((0, pinned) if registry_available else (1, set()))
 
 
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_compose_gives_the_password_of_a_database_owner_only_to_setup_jobs(service: str, dev_secrets: Path) -> None:
+    password = urlsplit((dev_secrets / f"{service}-owner/database_owner_url").read_text()).password or ""
+    assert [
+        path.parent.name for path in dev_secrets.glob("*/*") if path.is_file() and password in path.read_text()
+    ] == [f"{service}-owner"]
+    holders = {
+        name
+        for name, container in load_yaml("docker-compose.yml")[0]["services"].items()
+        if any(volume.startswith(f"{service}-owner-secrets:") for volume in container.get("volumes", ()))
+    }
+    assert holders == {"secrets", "databases", f"{service}-schema"}
+
+
 def test_mounted_secrets_match_the_generated_ones(dev_secrets: Path) -> None:
     generated = {str(path.relative_to(dev_secrets)) for path in dev_secrets.glob("*/*") if path.is_file()}
     generated.remove("tools/authority.pem")
     generators = load_yaml("k8s/overlays/dev/secret-files.yaml")
     assert {path.removeprefix("secrets/") for item in generators for path in item["files"]} == generated
     for item in generators:
-        owner = item["metadata"]["name"].removesuffix("-secrets").replace("-", "_")
+        owner = item["metadata"]["name"].removesuffix("-secrets")
         assert all(path.startswith(f"secrets/{owner}/") for path in item["files"]), owner

@@ -30,7 +30,6 @@ TESTED_BLOCKS = {
     ("docs/how-to/develop-and-debug.md", "json"): "tests/integration/local/test_dev.py",
     ("docs/how-to/add-a-saga-step.md", "text"): "tests/examples/test_how_to_guides.py",
     ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
-    ("docs/postgresql.md", "sql"): "tests/docs/test_examples.py",
     ("docs/walkthrough.md", "text"): "tests/e2e/test_readme.py",
     **{(f"docs/tutorial/{page}", "text"): "tests/examples/tutorial_checks.py" for page in tutorial_checks.PAGES},
 }

@@ -48,8 +48,3 @@ def test_the_example_of_a_target_file_loads(tmp_path: Path) -> None:
     (tmp_path / "target.json").write_text(read_block("docs/deployment.md", "json"))
     deployment = RemoteDeployment.from_file(tmp_path / "target.json")
     assert deployment.urls == {"order": "http://shop.example:8101"} and deployment.admin_urls.keys() == {"order"}
-
-
-def test_the_statement_after_a_restore_is_that_of_the_migration() -> None:
-    statement = read_block("docs/postgresql.md", "sql").removesuffix(";")
-    assert f'"{statement}"' in (ROOT / "libs/dockyard/migrations/versions/v1_initial.py").read_text()

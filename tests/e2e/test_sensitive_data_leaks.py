@@ -4,6 +4,7 @@ Orders carry unique marker strings. Triggers check every row of every table as i
 tables added later are covered too. Redis is watched with MONITOR. Logs and spans are searched after the services stop.
 """
 
+import asyncio
 import re
 import secrets
 import threading
@@ -22,6 +23,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
+from tests.temp_databases import change_schema
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CARD, STREET, PUBLISHED_STREET = (f"{prefix}{secrets.token_hex(8)}" for prefix in ("card", "street", "eventstreet"))
@@ -159,8 +161,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
 ) -> None:
     databases = SyncDatabaseClient(platform.database_urls)
     for service in platform.database_urls:
-        for statement in MARKER_TRIGGERS_DDL:
-            databases.rows(service, statement)
+        asyncio.run(change_schema(platform, service, *MARKER_TRIGGERS_DDL))
         databases.rows(service, "INSERT INTO marks VALUES ($1), ($2), ($3)", *MARKERS)
 
     shop = PlatformClient(platform)

@@ -6,6 +6,7 @@ shipping did not respond. Never regenerate these files with newer code.
 
 import asyncio
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import asyncpg
 import pytest
@@ -31,10 +32,10 @@ async def count_pending_orders(url: str) -> int:
         await connection.close()
 
 
-async def restore(url: str, dump: str) -> None:
+async def execute(url: str, statements: str) -> None:
     connection = await asyncpg.connect(url)
     try:
-        await connection.execute(dump)
+        await connection.execute(statements)
     finally:
         await connection.close()
 
@@ -46,7 +47,12 @@ def test_unfinished_orders_of_an_earlier_version_finish(
     with start_platform(PlatformOptions(provision_only=True, migrate=False), spawn=True) as platform:
         urls, redis_url = platform.database_urls, platform.redis_url
         for service, dump in DUMPS.items():
-            asyncio.run(restore(urls[service], dump))
+            # That version had one role, which owned everything.
+            role = urlsplit(urls[service]).username
+            asyncio.run(execute(administrator.url, f"ALTER DATABASE {role} OWNER TO {role}"))
+            admin_url = urlsplit(administrator.url)._replace(path=f"/{role}").geturl()
+            asyncio.run(execute(admin_url, f"GRANT ALL ON SCHEMA public TO {role}"))
+            asyncio.run(execute(urls[service], dump))
         assert asyncio.run(count_pending_orders(urls["order"])) == 3
         platform.down()
 
@@ -57,3 +63,5 @@ def test_unfinished_orders_of_an_earlier_version_finish(
         report = asyncio.run(audit_databases(urls, SystemClock(), WAIT_TIMEOUT_SECONDS, print))
         assert (report.settled, report.violations) == (True, ())
         assert asyncio.run(count_pending_orders(urls["order"])) == 0
+        with pytest.raises(asyncpg.InsufficientPrivilegeError):
+            asyncio.run(execute(urls["payment"], "DELETE FROM postings"))

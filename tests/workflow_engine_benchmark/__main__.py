@@ -64,7 +64,7 @@ async def create_databases(admin_url: str) -> Mapping[str, str]:
     """Create a database for each step and for the state of Dockyard and DBOS, and return their URLs by name."""
     names = (*DDL_BY_DATABASE, "dockyard", "dockyard_grouped", "dbos")
     specs = [DatabaseSpec(name, f"peers_{name}", secrets.token_hex()) for name in names]
-    urls = await provision_databases(admin_url, specs)
+    urls = {name: found.service for name, found in (await provision_databases(admin_url, specs)).items()}
     for name, ddl in DDL_BY_DATABASE.items():
         connection = await connect(urls[name])
         await connection.execute(ddl)

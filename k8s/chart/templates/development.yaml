@@ -141,21 +141,33 @@ spec:
           resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
           volumeMounts:
             - {name: order, mountPath: /secrets/order, readOnly: true}
+            - {name: order-owner, mountPath: /secrets/order-owner, readOnly: true}
             - {name: payment, mountPath: /secrets/payment, readOnly: true}
+            - {name: payment-owner, mountPath: /secrets/payment-owner, readOnly: true}
             - {name: inventory, mountPath: /secrets/inventory, readOnly: true}
+            - {name: inventory-owner, mountPath: /secrets/inventory-owner, readOnly: true}
             - {name: shipping, mountPath: /secrets/shipping, readOnly: true}
+            - {name: shipping-owner, mountPath: /secrets/shipping-owner, readOnly: true}
             - {name: cart, mountPath: /secrets/cart, readOnly: true}
+            - {name: cart-owner, mountPath: /secrets/cart-owner, readOnly: true}
             - {name: psp, mountPath: /secrets/psp, readOnly: true}
+            - {name: psp-owner, mountPath: /secrets/psp-owner, readOnly: true}
             - {name: postgres, mountPath: /secrets/postgres, readOnly: true}
             - {name: tools, mountPath: /secrets/tools, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: order, secret: {secretName: {{ $.Values.services.order.existingSecret }}}}
+        - {name: order-owner, secret: {secretName: {{ $.Values.services.order.existingOwnerSecret }}, optional: true}}
         - {name: payment, secret: {secretName: {{ $.Values.services.payment.existingSecret }}}}
+        - {name: payment-owner, secret: {secretName: {{ $.Values.services.payment.existingOwnerSecret }}, optional: true}}
         - {name: inventory, secret: {secretName: {{ $.Values.services.inventory.existingSecret }}}}
+        - {name: inventory-owner, secret: {secretName: {{ $.Values.services.inventory.existingOwnerSecret }}, optional: true}}
         - {name: shipping, secret: {secretName: {{ $.Values.services.shipping.existingSecret }}}}
+        - {name: shipping-owner, secret: {secretName: {{ $.Values.services.shipping.existingOwnerSecret }}, optional: true}}
         - {name: cart, secret: {secretName: {{ $.Values.services.cart.existingSecret }}}}
+        - {name: cart-owner, secret: {secretName: {{ $.Values.services.cart.existingOwnerSecret }}, optional: true}}
         - {name: psp, secret: {secretName: {{ $.Values.services.psp.existingSecret }}}}
+        - {name: psp-owner, secret: {secretName: {{ $.Values.services.psp.existingOwnerSecret }}, optional: true}}
         - {name: postgres, secret: {secretName: postgres-secrets}}
         - {name: tools, secret: {secretName: tools-secrets}}
         - {name: tmp, emptyDir: {sizeLimit: 64Mi}}

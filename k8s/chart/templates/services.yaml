@@ -64,6 +64,7 @@ spec:
         - name: schema
           image: {{ include "dockyard.image" $ }}
           args: [{{ $service.package }}, migrate]
+          env: [{name: {{ $service.envPrefix }}DATABASE_OWNER_URL_FILE, value: /owner/database_owner_url}]
           envFrom: &settings
             - {configMapRef: {name: {{ $name }}}}
 {{- if $service.usesSharedAuth }}
@@ -74,9 +75,10 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources: {requests: {cpu: {{ $service.migrationCpu }}, memory: {{ $service.migrationMemory }}}, limits: {memory: {{ $service.migrationMemory }}}}
-          volumeMounts: &files
+          volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
+            - {name: owner, mountPath: /owner, readOnly: true}
+            - {name: schema-tmp, mountPath: /tmp}
       containers:
         - name: service
           image: {{ include "dockyard.image" $ }}
@@ -95,10 +97,15 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
           # Tolerates 200 seconds without a response. Killing a slow process costs more than waiting for one that hangs.
           livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 20}
-          volumeMounts: *files
+          volumeMounts:
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: tmp, emptyDir: {sizeLimit: 64Mi}}
         - {name: secrets, secret: {secretName: {{ $service.existingSecret }}}}
+        # Only for the migration. Without this Secret, it runs as the service's role.
+        - {name: owner, secret: {secretName: {{ $service.existingOwnerSecret }}, optional: true}}
+        - {name: schema-tmp, emptyDir: {sizeLimit: 64Mi}}
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -36,6 +36,7 @@ spec:
         - name: schema
           image: dockyard
           args: [psp, migrate]
+          env: [{name: DOCKYARD_PSP_DATABASE_OWNER_URL_FILE, value: /owner/database_owner_url}]
           envFrom: &settings
             - {configMapRef: {name: psp}}
             - {configMapRef: {name: auth-settings}, prefix: DOCKYARD_PSP_}
@@ -44,9 +45,10 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
-          volumeMounts: &files
+          volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
+            - {name: owner, mountPath: /owner, readOnly: true}
+            - {name: schema-tmp, mountPath: /tmp}
       containers:
         - name: service
           image: dockyard
@@ -61,10 +63,15 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
           # Tolerates 200 seconds without a response. Killing a slow process costs more than waiting for one that hangs.
           livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 20}
-          volumeMounts: *files
+          volumeMounts:
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: tmp, emptyDir: {sizeLimit: 64Mi}}
         - {name: secrets, secret: {secretName: psp-secrets}}
+        # Only for the migration. Without this Secret, it runs as the service's role.
+        - {name: owner, secret: {secretName: psp-owner-secrets, optional: true}}
+        - {name: schema-tmp, emptyDir: {sizeLimit: 64Mi}}
 ---
 apiVersion: v1
 kind: ServiceAccount

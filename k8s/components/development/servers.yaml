@@ -140,21 +140,33 @@ spec:
           resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
           volumeMounts:
             - {name: order, mountPath: /secrets/order, readOnly: true}
+            - {name: order-owner, mountPath: /secrets/order-owner, readOnly: true}
             - {name: payment, mountPath: /secrets/payment, readOnly: true}
+            - {name: payment-owner, mountPath: /secrets/payment-owner, readOnly: true}
             - {name: inventory, mountPath: /secrets/inventory, readOnly: true}
+            - {name: inventory-owner, mountPath: /secrets/inventory-owner, readOnly: true}
             - {name: shipping, mountPath: /secrets/shipping, readOnly: true}
+            - {name: shipping-owner, mountPath: /secrets/shipping-owner, readOnly: true}
             - {name: cart, mountPath: /secrets/cart, readOnly: true}
+            - {name: cart-owner, mountPath: /secrets/cart-owner, readOnly: true}
             - {name: psp, mountPath: /secrets/psp, readOnly: true}
+            - {name: psp-owner, mountPath: /secrets/psp-owner, readOnly: true}
             - {name: postgres, mountPath: /secrets/postgres, readOnly: true}
             - {name: tools, mountPath: /secrets/tools, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: order, secret: {secretName: order-secrets}}
+        - {name: order-owner, secret: {secretName: order-owner-secrets, optional: true}}
         - {name: payment, secret: {secretName: payment-secrets}}
+        - {name: payment-owner, secret: {secretName: payment-owner-secrets, optional: true}}
         - {name: inventory, secret: {secretName: inventory-secrets}}
+        - {name: inventory-owner, secret: {secretName: inventory-owner-secrets, optional: true}}
         - {name: shipping, secret: {secretName: shipping-secrets}}
+        - {name: shipping-owner, secret: {secretName: shipping-owner-secrets, optional: true}}
         - {name: cart, secret: {secretName: cart-secrets}}
+        - {name: cart-owner, secret: {secretName: cart-owner-secrets, optional: true}}
         - {name: psp, secret: {secretName: psp-secrets}}
+        - {name: psp-owner, secret: {secretName: psp-owner-secrets, optional: true}}
         - {name: postgres, secret: {secretName: postgres-secrets}}
         - {name: tools, secret: {secretName: tools-secrets}}
         - {name: tmp, emptyDir: {sizeLimit: 64Mi}}

@@ -16,6 +16,12 @@ files:
 ---
 apiVersion: builtin
 kind: SecretGenerator
+metadata: {name: order-owner-secrets}
+files:
+  - secrets/order-owner/database_owner_url
+---
+apiVersion: builtin
+kind: SecretGenerator
 metadata: {name: payment-secrets}
 files:
   - secrets/payment/database_url
@@ -29,6 +35,12 @@ files:
 ---
 apiVersion: builtin
 kind: SecretGenerator
+metadata: {name: payment-owner-secrets}
+files:
+  - secrets/payment-owner/database_owner_url
+---
+apiVersion: builtin
+kind: SecretGenerator
 metadata: {name: inventory-secrets}
 files:
   - secrets/inventory/database_url
@@ -36,6 +48,12 @@ files:
   - secrets/inventory/redis_namespace
   - secrets/inventory/peer_secrets
   - secrets/inventory/auth_development_key
+---
+apiVersion: builtin
+kind: SecretGenerator
+metadata: {name: inventory-owner-secrets}
+files:
+  - secrets/inventory-owner/database_owner_url
 ---
 apiVersion: builtin
 kind: SecretGenerator
@@ -49,6 +67,12 @@ files:
 ---
 apiVersion: builtin
 kind: SecretGenerator
+metadata: {name: shipping-owner-secrets}
+files:
+  - secrets/shipping-owner/database_owner_url
+---
+apiVersion: builtin
+kind: SecretGenerator
 metadata: {name: cart-secrets}
 files:
   - secrets/cart/database_url
@@ -59,6 +83,12 @@ files:
 ---
 apiVersion: builtin
 kind: SecretGenerator
+metadata: {name: cart-owner-secrets}
+files:
+  - secrets/cart-owner/database_owner_url
+---
+apiVersion: builtin
+kind: SecretGenerator
 metadata: {name: psp-secrets}
 files:
   - secrets/psp/database_url
@@ -66,6 +96,12 @@ files:
   - secrets/psp/api_key
   - secrets/psp/webhook_secret
   - secrets/psp/auth_development_key
+---
+apiVersion: builtin
+kind: SecretGenerator
+metadata: {name: psp-owner-secrets}
+files:
+  - secrets/psp-owner/database_owner_url
 ---
 apiVersion: builtin
 kind: SecretGenerator

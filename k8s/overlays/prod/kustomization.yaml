@@ -1,6 +1,6 @@
-# PostgreSQL, Redis, the identity provider and the payment provider are external. Create each service's Secret, such as
-# order-secrets, from the files of `dockyard secrets create`. The services' public names and the payment provider's URL
-# are in dockyard.toml (see k8s/README.md).
+# PostgreSQL, Redis, the identity provider and the payment provider are external. Create each service's Secrets, such as
+# order-secrets and order-owner-secrets, from the files of `dockyard secrets create`. The services' public names and the
+# payment provider's URL are in dockyard.toml (see k8s/README.md).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dockyard

@@ -12,6 +12,9 @@ Migrations
     something sets `oldest_code` to the oldest revision whose code still works. Each migration has its own transaction,
     and may use Alembic's `autocommit_block`. `dockyard migrate merge SERVICE` joins the migrations of two branches.
 
+    Migrations run as the owner of the tables, and the service's role then gets its privileges without a `GRANT`. After
+    `op.execute("CALL make_append_only('entries')")`, it can only read that table and insert into it.
+
 Prepared SQL
     `tx.connection` is a `Connection`, which runs `text()` constants as prepared statements. To write a batch with one
     statement, send each column as an array:

@@ -24,6 +24,7 @@ from dockyard.db.migration_history import (
     set_comment,
 )
 from dockyard.db.migration_journal import MigrationJournal
+from dockyard.db.roles import build_grant_statement
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import get_logger
@@ -35,13 +36,18 @@ ADVISORY_LOCK_POLL_SECONDS = 0.1
 # The comment on each table that the framework's migrations create.
 FRAMEWORK_TABLE = "Managed by Dockyard"
 # A migration may take any time, whatever the defaults of the role are. TCP keepalives release its locks if its machine
-# disappears. Older servers lack some of these settings.
+# disappears. Older servers lack some of these settings. The owner finds its tables even if only the search path of the
+# service's role has their schema.
 SESSION_SETTINGS = """
     SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES
         ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('idle_session_timeout', '0'),
         ('idle_in_transaction_session_timeout', '0'), ('standard_conforming_strings', 'on'),
         ('tcp_keepalives_idle', '15'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '3')
     ) AS wanted (name, value) USING (name)
+     UNION ALL
+    SELECT set_config('search_path', relnamespace::regnamespace || ', ' || current_setting('search_path'), false)
+      FROM pg_class WHERE relname = 'dockyard_version' AND to_regclass('dockyard_version') IS NULL
+       AND pg_get_userbyid(relowner) = current_user
 """
 
 _DUPLICATE_TABLE = "42P07"
@@ -50,6 +56,7 @@ _RAISED = "P0001"
 _IN_A_BLOCK = "`with op.get_context().autocommit_block():`"
 _REMEDIES = {
     "25001": f"put that statement in {_IN_A_BLOCK}",
+    "42501": "set DATABASE_OWNER_URL to the URL of the role that owns the tables",
     "55P04": f"add the enum value in an earlier migration, or in {_IN_A_BLOCK}",
 }
 _TABLES = text(
@@ -96,10 +103,14 @@ def read_tables(connection: Connection) -> dict[str, str | None]:
 class Upgrade:
     """One attempt to apply the migrations of a history that a database lacks. The caller holds the migration lock.
 
-    A statement waits for a lock for at most `lock_timeout_ms`, except in an `autocommit_block`.
+    A statement waits for a lock for at most `lock_timeout_ms`, except in an `autocommit_block`. If there is a
+    `service_role`, it gets its privileges in each migration's last transaction.
     """
 
-    def __init__(self, connection: Connection, history: History, database: str, lock_timeout_ms: int) -> None:
+    def __init__(
+        self, connection: Connection, history: History, database: str, lock_timeout_ms: int, service_role: str
+    ) -> None:
+        self._service_role = service_role
         self._connection = connection
         self._history = history
         self._database = database
@@ -210,6 +221,8 @@ class Upgrade:
         run_unobserved(self._connection, "RESET ALL")
         run_unobserved(self._connection, SESSION_SETTINGS)
         run_unobserved(self._connection, self._limit_lock_waits)
+        if self._service_role:
+            run_unobserved(self._connection, build_grant_statement(self._service_role))
         self._journal = None
 
     def _save_record(self) -> None:

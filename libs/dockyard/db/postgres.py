@@ -118,6 +118,14 @@ def describe_connect_error(error: BaseException) -> str:
     return " ".join(str(error).split()) or type(error).__name__
 
 
+def explain_connect_error(url: str, error: BaseException) -> StartupError:
+    """Return the error with which a process stops if it cannot connect to its database."""
+    return StartupError(
+        f"cannot connect to database {database_name(url)} ({describe_connect_error(error)});"
+        " check the database URL and that the server is running"
+    )
+
+
 def database_name(url: str) -> str:
     """Return the database name in a PostgreSQL URL."""
     return unquote(urlsplit(url).path[1:])
@@ -132,10 +140,7 @@ async def check_server(url: str) -> None:
     try:
         has_own_session = await _has_own_session(url)
     except CONNECT_ERRORS as error:
-        raise StartupError(
-            f"cannot connect to database {database_name(url)} ({describe_connect_error(error)});"
-            " check the database URL and that the server is running"
-        ) from error
+        raise explain_connect_error(url, error) from error
     if not has_own_session:
         raise StartupError(
             f"database {database_name(url)} is behind a connection pooler in transaction mode, which does not keep"

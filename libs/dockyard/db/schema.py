@@ -19,12 +19,18 @@ import asyncpg
 from sqlalchemy import Connection, MetaData, NullPool, text
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
-from dockyard.db import migration_generator, postgres
+from dockyard.db import migration_generator, postgres, roles
 from dockyard.db.database import Database
 from dockyard.db.errors import translate_errors
 from dockyard.db.migration_history import History
 from dockyard.db.migration_history import SchemaMismatchError as SchemaMismatchError  # noqa: PLC0414
-from dockyard.db.migration_runner import SESSION_SETTINGS, TableLockedError, Upgrade, acquire_migration_lock
+from dockyard.db.migration_runner import (
+    ADVISORY_LOCK,
+    SESSION_SETTINGS,
+    TableLockedError,
+    Upgrade,
+    acquire_migration_lock,
+)
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import get_logger
@@ -40,6 +46,7 @@ _FRAMEWORK = History("framework", Path(__file__).parents[1] / "migrations", "doc
 _service_history = partial(History, "service", version_table="alembic_version")
 # Finds a migration that cannot be tried and rolled back. A new enum value is usable only after a commit.
 _NEEDS_COMMIT = re.compile(r"autocommit_block|\([\"']commit;?[\"']\)|\badd\s+value\b", re.I)
+_TRY_LOCK = text(f"SELECT pg_try_advisory_xact_lock({ADVISORY_LOCK})")
 _PREPARED = text("SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE database = current_database()")
 
 log = get_logger(__name__)
@@ -76,15 +83,17 @@ async def check_schema(database: Database, directory: Path | None, package: str 
                 await connection.run_sync(history.check, database.name, package)
 
 
-async def migrate(url: str, directory: Path | None = None) -> bool:
+async def migrate(url: str, directory: Path | None = None, *, owner_url: str = "") -> bool:
     """Upgrade the framework's and a service's tables. A newer schema is left as it is.
 
     Each migration has its own transaction, and one process at a time migrates a database. If a migration fails, the
     earlier ones stay applied. `python -m dockyard PACKAGE migrate` and `dockyard up` call this function.
 
     Args:
-        url: The database's URL, `postgresql://...`.
+        url: The URL with which the service connects, `postgresql://...`.
         directory: The service's `migrations` directory, or None if it has no tables of its own.
+        owner_url: The URL of the role that owns the tables. It runs the migrations, and gives the service's role its
+            privileges. Without it, or while the service's role still owns the tables, that role runs the migrations.
 
     Returns:
         True if the schema was out of date.
@@ -94,12 +103,17 @@ async def migrate(url: str, directory: Path | None = None) -> bool:
             fails, or other transactions held the locks during every attempt.
     """
     histories, database = _list_histories(directory), postgres.database_name(url)
-    async with _connect(url) as connection:
+    service_role = await _find_restricted_role(url, owner_url) if owner_url else ""
+    async with _connect(owner_url if service_role else url) as connection:
         # Without the lock, so that a replica of the previous release can restart during a long migration.
         if not any([await connection.run_sync(_read_pending, history, database) for history in histories]):
+            # A restore may have lost the privileges. A process that holds the lock grants them itself.
+            if service_role and await connection.scalar(_TRY_LOCK):
+                await connection.exec_driver_sql(roles.build_grant_statement(service_role))
+                await connection.commit()
             return False
         await _lock(connection)
-        await _upgrade(connection, histories, database, commit=True)
+        await _upgrade(connection, histories, database, commit=True, service_role=service_role)
     return True
 
 
@@ -147,7 +161,7 @@ async def find_schema_differences(url: str, metadata: MetaData, directory: Path 
     new enum value. An empty database is then migrated, and any other is refused.
 
     Args:
-        url: The URL of the service's database, or of an empty one.
+        url: The URL of the service's database, or of an empty one. If it lacks migrations, the URL must be the owner's.
         metadata: The metadata of the service's models.
         directory: The service's `migrations` directory.
 
@@ -163,6 +177,21 @@ async def find_schema_differences(url: str, metadata: MetaData, directory: Path 
 
 def _list_histories(directory: Path | None) -> list[History]:
     return [_FRAMEWORK] if directory is None else [_FRAMEWORK, _service_history(directory)]
+
+
+async def _find_restricted_role(url: str, owner_url: str) -> str:
+    """Return the name of the service's role, or "" if it owns the tables."""
+    database = postgres.database_name(url)
+    try:
+        role = await roles.read_role(url)
+    except postgres.CONNECT_ERRORS as error:
+        raise postgres.explain_connect_error(url, error) from error
+    if role.is_owner:
+        log.warning("migration ignores DATABASE_OWNER_URL, because the service's role still owns the tables")
+        return ""
+    if postgres.database_name(owner_url) != database:
+        raise StartupError(f"DATABASE_OWNER_URL names another database than DATABASE_URL: change it to {database}")
+    return role.name
 
 
 @asynccontextmanager
@@ -191,12 +220,14 @@ def _read_pending(connection: Connection, history: History, database: str) -> li
     return [Path(script.path) for script in history.find_pending(history.read_version(connection), database)]
 
 
-async def _upgrade(connection: AsyncConnection, histories: list[History], database: str, *, commit: bool) -> None:
+async def _upgrade(
+    connection: AsyncConnection, histories: list[History], database: str, *, commit: bool, service_role: str = ""
+) -> None:
     """Apply the pending migrations, and retry while a table is locked."""
 
     def attempt(connection: Connection, lock_timeout_ms: int) -> None:
         for history in histories:
-            Upgrade(connection, history, database, lock_timeout_ms).run(commit=commit)
+            Upgrade(connection, history, database, lock_timeout_ms, service_role).run(commit=commit)
 
     failure = ""
     for lock_timeout_ms in LOCK_TIMEOUTS_MS:

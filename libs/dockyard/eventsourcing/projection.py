@@ -107,11 +107,12 @@ class Projection:
         """Replay events into new tables for a few seconds at most, while the old tables serve queries.
 
         Repeat the call with the same idempotency `key`, on any replica, until the result's `is_done` is true. The new
-        tables do not get the triggers or row-level security policies of the old ones.
+        tables get the triggers of the old ones when they replace them, so replayed events fire none.
 
         Raises:
-            ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, or the
-                handler names one with its schema in SQL that bypasses the session.
+            ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, one is
+                append-only, partitioned or has row-level security, or the handler names one with its schema in SQL that
+                bypasses the session.
         """
         context = self._get_context()
         names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self._tables]

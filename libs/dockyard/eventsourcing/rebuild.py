@@ -44,8 +44,6 @@ SCHEMA_PREFIX = "rebuilding_"
 TIME_SLICE_SECONDS = 1.0
 # A run that has not been resumed for this long has expired, and another run may take over its work.
 RUN_TIMEOUT_SECONDS = 10.0
-# Lock timeout of each attempt to swap the tables. It limits how long queries queue behind the swap.
-SWAP_LOCK_TIMEOUT_MS = 50
 
 AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP = (
     f"rebuild.{point}" for point in ("after-start", "after-batch", "before-swap", "after-swap")
@@ -77,74 +75,22 @@ LOCK_LIVE_CHECKPOINT = """
     INSERT INTO {live}.projections AS serving (name, sequence) VALUES (:view, 0)
     ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
 """
-# The live tables of the read model, and the qualified name of each one's copy.
-_SERVING = """
-    WITH serving AS (
-        SELECT pg_class.*, format('%I.%I', CAST(:schema AS text), relname) AS copy,
-               format('%s.%I', relnamespace::regnamespace, relname) AS live
-          FROM pg_class WHERE oid = ANY(CAST(:tables AS regclass[]))
-    )
-"""
-# Generates the statements, in execution order, that create empty copies of the live tables with the same storage
-# options, constraints, index names and grants. A foreign key refers to the copy of its target, if there is one.
-SELECT_COPY_DDL = text(
-    _SERVING  # noqa: S608  (constants)
-    + """
-    SELECT command FROM (
-        SELECT 1, format('CREATE TABLE %s (LIKE %s INCLUDING ALL EXCLUDING INDEXES)%s', copy, live,
-                         ' WITH (' || array_to_string(reloptions, ', ') || ')')
-          FROM serving
-         UNION ALL
-        SELECT 2, format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname, pg_get_constraintdef(pg_constraint.oid))
-          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype IN ('p', 'u', 'x')
-         UNION ALL
-        SELECT 3, regexp_replace(pg_get_indexdef(indexrelid), ' ON .+? USING ', format(' ON %s USING ', copy))
-          FROM serving JOIN pg_index ON indrelid = serving.oid
-         WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype <> 'f')
-         UNION ALL
-        SELECT 4, format('ALTER TABLE %s ADD CONSTRAINT %I %s', serving.copy, conname,
-                         regexp_replace(pg_get_constraintdef(pg_constraint.oid), 'REFERENCES [^(]+',
-                                        'REFERENCES ' || coalesce(target.copy, confrelid::regclass::text)))
-          FROM serving JOIN pg_constraint ON conrelid = serving.oid AND contype = 'f'
-          LEFT JOIN serving AS target ON target.oid = confrelid
-         UNION ALL
-        SELECT 5, format('GRANT %s ON %s TO %s', privilege_type, copy,
-                         CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END)
-          FROM serving, aclexplode(relacl) WHERE grantee <> relowner
-    ) AS commands (place, command) ORDER BY place, command
+# Changes the schema with the privileges of the tables' owner. The framework's migration `v6` defines the function.
+RUN_STEP = text(
     """
-).bindparams(*text_arrays("tables"))
-SELECT_COLUMNS = text(
-    _SERVING  # noqa: S608  (constants)
-    + """
-    SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY copy, attnum)
-      FROM serving JOIN pg_attribute ON attrelid = serving.oid WHERE attnum > 0 AND NOT attisdropped
+    SELECT run_rebuild_step(:step, :view, CAST(:tables AS regclass[]), CAST(:bookkeeping AS regclass[]), :run)
     """
-).bindparams(*text_arrays("tables"))
-# The sequence and column of each `serial` column. A copy shares the sequence, which must outlive the live table.
-SELECT_OWNED_SEQUENCES = text(
-    _SERVING  # noqa: S608  (constants)
-    + """
-    SELECT pg_get_serial_sequence(live, attname), format('%s.%I', live, attname)
-      FROM serving JOIN pg_attribute ON attrelid = serving.oid
-     WHERE atthasdef AND pg_get_serial_sequence(live, attname) IS NOT NULL
-    """
-).bindparams(*text_arrays("tables"))
-# The rebuild's own checkpoint and quarantine, and a record of the run that owns it.
-CREATE_SCHEMA_DDL = (
-    "CREATE SCHEMA {schema}",
-    "CREATE TABLE {schema}.projections (LIKE {live}.projections INCLUDING ALL)",
-    "CREATE TABLE {schema}.quarantined_streams (LIKE {live}.quarantined_streams INCLUDING ALL)",
-    "CREATE TABLE {schema}.rebuild_run (shape text, run text, last_progress_at timestamptz)",
-)
+).bindparams(*text_arrays("tables", "bookkeeping"))
+# The rebuild has its own checkpoint and quarantine.
+BOOKKEEPING_TABLES = ("projections", "quarantined_streams")
 REBUILD_EXISTS = text("SELECT to_regclass('rebuild_run') IS NOT NULL")
 SELECT_RUN = text(
     """
-    SELECT run, shape, last_progress_at < now() - make_interval(secs => :timeout_seconds) AS is_expired FROM rebuild_run
+    SELECT run, last_progress_at < now() - make_interval(secs => :timeout_seconds) AS is_expired FROM rebuild_run
     """
 ).bindparams(bindparam("timeout_seconds", RUN_TIMEOUT_SECONDS, type_=Double))
-INSERT_RUN = text("INSERT INTO rebuild_run (run, last_progress_at, shape) VALUES (:run, now(), :shape)")
-RESUME_RUN = text("UPDATE rebuild_run SET run = :run, last_progress_at = now()")
+INSERT_RUN = text("INSERT INTO rebuild_run (run, last_progress_at) VALUES (:run, now())")
+DELETE_RUN = text("DELETE FROM rebuild_run")
 # The first live table's comment holds the ID of the run that built it.
 SELECT_BUILT_BY = text("SELECT obj_description(to_regclass(:table), 'pg_class')")
 
@@ -243,7 +189,8 @@ class ProjectionRebuilder:
             try:
                 is_done = await self._claim(database, run_id) or await self._build(database, run_id)
             except (InvalidSchemaNameError, UndefinedTableError):
-                # A concurrent request with the same key has finished the rebuild. The next call reports that.
+                # A concurrent request with the same key has finished the rebuild, or a migration has changed a table.
+                # The next call reports the former, or starts again.
                 is_done = False
             except _LiveTableUsedError as error:
                 raise ConflictError(error.message, code="rebuild-not-allowed") from error
@@ -306,8 +253,6 @@ class ProjectionRebuilder:
             await connection.execute(_in_schema(LOCK_LIVE_CHECKPOINT, self._live_schema), {"view": self._projection})
             if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0].full_name}) == run_id:
                 return True
-            commands = (await connection.execute(SELECT_COPY_DDL, self._table_params)).column()
-            shape = "; ".join([await connection.scalar(SELECT_COLUMNS, self._table_params), *commands])
             existing = (
                 (await connection.execute(SELECT_RUN)).one_or_none()
                 if await connection.scalar(REBUILD_EXISTS)
@@ -319,16 +264,12 @@ class ProjectionRebuilder:
                     f"if it has stopped, retry in {RUN_TIMEOUT_SECONDS:.0f} s",
                     code="rebuild-running",
                 )
-            if existing and existing.shape == shape:
-                await connection.execute(RESUME_RUN, {"run": run_id})
-                return False
-            # There is no rebuild to resume, or the live table's definition has changed since it started.
-            await connection.run(f"DROP SCHEMA IF EXISTS {self._schema} CASCADE")
-            create_schema = [ddl.format(schema=self._schema, live=self._live_schema) for ddl in CREATE_SCHEMA_DDL]
-            for command in (*create_schema, *commands):
-                await connection.run(command)
-            await connection.execute(INSERT_RUN, {"shape": shape, "run": run_id})
-        failpoint(AFTER_START)
+            # Keeps the copies of an earlier call, unless the definition of the live tables has changed since.
+            await self._run_step(connection, "prepare", run_id)
+            is_resumed = await connection.count(DELETE_RUN)
+            await connection.execute(INSERT_RUN, {"run": run_id})
+        if not is_resumed:
+            failpoint(AFTER_START)
         return False
 
     async def _build(self, database: Database, run_id: str) -> bool:
@@ -338,7 +279,7 @@ class ProjectionRebuilder:
             return False
         async with database.read() as connection:
             # Without statistics, the first queries would be planned for an empty table.
-            await connection.run(f"ANALYZE {self._copies}")
+            await self._run_step(connection, "analyze", run_id)
         if not await self._catch_up(updater):
             return False
         try:
@@ -375,29 +316,15 @@ class ProjectionRebuilder:
             return False
         await connection.execute(_in_schema(DELETE_QUARANTINE, self._live_schema), {"view": self._projection})
         await connection.execute(_in_schema(COPY_QUARANTINE, self._live_schema))
-        sequences = await connection.execute(SELECT_OWNED_SEQUENCES, self._table_params)
-        for command in (
-            # Lock before the timeout is shortened: autovacuum takes a second to yield a new table.
-            f"LOCK TABLE {self._copies}",
-            f"SET LOCAL lock_timeout = {SWAP_LOCK_TIMEOUT_MS}",
-            *(f"ALTER SEQUENCE {sequence} OWNED BY NONE" for sequence, _ in sequences),
-            f"DROP TABLE {', '.join(table.full_name for table in self._tables)}",
-            *(f"ALTER TABLE {self._schema}.{table.name} SET SCHEMA {table.schema}" for table in self._tables),
-            *(f"ALTER SEQUENCE {sequence} OWNED BY {column}" for sequence, column in sequences),
-            f"COMMENT ON TABLE {self._tables[0].full_name} IS '{run_id}'",
-            f"DROP SCHEMA {self._schema} CASCADE",
-        ):
-            await connection.run(command)
+        await self._run_step(connection, "swap", run_id)
         failpoint(BEFORE_SWAP)
         return True
 
-    @property
-    def _table_params(self) -> dict[str, object]:
-        return {"schema": self._schema, "tables": [table.full_name for table in self._tables]}
-
-    @property
-    def _copies(self) -> str:
-        return ", ".join(f"{self._schema}.{table.name}" for table in self._tables)
+    async def _run_step(self, connection: Connection, step: str, run_id: str) -> None:
+        tables = [table.full_name for table in self._tables]
+        bookkeeping = [f"{self._live_schema}.{name}" for name in BOOKKEEPING_TABLES]
+        values = {"step": step, "view": self._projection, "tables": tables, "bookkeeping": bookkeeping, "run": run_id}
+        await connection.execute(RUN_STEP, values)
 
     @asynccontextmanager
     async def _open_database(self) -> AsyncIterator[Database]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeVar
 
-from pydantic import Field, ValidationError, ValidationInfo, field_validator
+from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
@@ -36,6 +36,7 @@ class _UnusableSecretFile:
     """A placeholder for a setting whose secret file (`_FILE` variable) cannot be used; validation reports why."""
 
     reason: str
+    is_missing: bool = False
 
 
 class _SecretFileAndUnknownEnvSource(PydanticBaseSettingsSource):
@@ -95,7 +96,7 @@ class Settings(BaseSettings):
 
 
 class DatabaseSettings(Settings):
-    """A settings class with only the database URL, which is all that a schema migration needs."""
+    """A settings class with only the database URL."""
 
     database_url: str = Field(
         pattern=r"^postgres(ql)?://",
@@ -103,12 +104,27 @@ class DatabaseSettings(Settings):
         description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
     )
 
-    @field_validator("database_url", "redis_url", check_fields=False)
+    @field_validator("database_url", "database_owner_url", "redis_url", check_fields=False)
     @classmethod
     def _validate_url(cls, url: str) -> str:
         if not is_parseable_url(url):
             raise PydanticCustomError("server_url", MALFORMED_URL_MESSAGE)
         return url
+
+
+class MigrationSettings(DatabaseSettings):
+    """The settings of `python -m dockyard PACKAGE migrate`. A service itself does not start with the owner's URL."""
+
+    database_owner_url: str = Field(default="", pattern=r"^postgres(ql)?://", repr=False, validate_default=False)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _ignore_missing_file(cls, values: dict[str, Any]) -> dict[str, Any]:
+        """Accept an optional Kubernetes Secret that does not exist, as in a deployment with only one role."""
+        url = values.get("database_owner_url")
+        if isinstance(url, _UnusableSecretFile) and url.is_missing:
+            del values["database_owner_url"]
+        return values
 
 
 class AuthSettings(Settings):
@@ -452,17 +468,17 @@ def load_settings(cls: type[S]) -> S:
         raise InvalidSettingsError("invalid settings:\n  " + "\n  ".join(problems)) from None
 
 
-def load_database_url(cls: type[ServiceSettings]) -> str:
-    """Read only a service's database URL from the environment, which is all that a migration needs.
+def load_migration_settings(cls: type[ServiceSettings]) -> MigrationSettings:
+    """Read only a service's database URLs from the environment, which is all that a migration needs.
 
     Raises:
-        InvalidSettingsError: If the URL is missing or invalid.
+        InvalidSettingsError: If `database_url` is missing, or a URL is invalid.
     """
 
-    class MigrationSettings(DatabaseSettings):
+    class PrefixedSettings(MigrationSettings):
         model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
 
-    return load_settings(MigrationSettings).database_url
+    return load_settings(PrefixedSettings)
 
 
 def _read_secret(path: str) -> str | _UnusableSecretFile:
@@ -470,7 +486,7 @@ def _read_secret(path: str) -> str | _UnusableSecretFile:
         with Path(path).open(encoding="utf-8") as file:
             value = file.read(SECRET_FILE_CHARACTERS_MAX + 1)
     except OSError as error:
-        return _UnusableSecretFile(f"{path} cannot be read ({error.strerror})")
+        return _UnusableSecretFile(f"{path} cannot be read ({error.strerror})", isinstance(error, FileNotFoundError))
     except UnicodeDecodeError:
         return _UnusableSecretFile(f"{path} is not UTF-8 text")
     if len(value) > SECRET_FILE_CHARACTERS_MAX:

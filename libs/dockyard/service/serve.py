@@ -35,8 +35,9 @@ from dockyard.runtime.certificates import CertificateStore, get_certificate_stor
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.settings import (
     InvalidSettingsError,
+    MigrationSettings,
     ServiceSettings,
-    load_database_url,
+    load_migration_settings,
     load_settings,
     split_list,
 )
@@ -140,9 +141,9 @@ def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
             case []:
                 return _start(service)
             case ["migrate"]:
-                url = load_database_url(service.settings)
+                settings = load_migration_settings(service.settings)
                 configure_logging(service.name, "INFO")
-                return _run(service.name, lambda: _migrate(service, url))
+                return _run(service.name, lambda: _migrate(service, settings))
             case ["revision", message]:
                 return _run(service.name, lambda: _write_revision(service, message))
     except (InvalidSettingsError, TracingConfigError) as error:
@@ -155,7 +156,9 @@ async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
 
     if service.metadata is None or service.migrations is None:
         raise InvalidSettingsError("to generate a migration, pass `metadata` and `migrations` to `Service`")
-    path = await create_revision(load_database_url(service.settings), service.metadata, service.migrations, message)
+    settings = load_migration_settings(service.settings)
+    url = settings.database_owner_url or settings.database_url
+    path = await create_revision(url, service.metadata, service.migrations, message)
     sys.stdout.write(f"{path}\n")
 
 
@@ -171,11 +174,11 @@ def _start(service: ServiceDefinition[S]) -> int:
         tracer_provider.shutdown()
 
 
-async def _migrate(service: ServiceDefinition[S], url: str) -> None:
+async def _migrate(service: ServiceDefinition[S], settings: MigrationSettings) -> None:
     from dockyard.db.schema import migrate, require_migrations  # noqa: PLC0415  (loads Alembic)
 
     require_migrations(service.name, service.migrations)
-    await migrate(url, service.migrations)
+    await migrate(settings.database_url, service.migrations, owner_url=settings.database_owner_url)
 
 
 def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:

@@ -21,6 +21,7 @@ from dockyard.choreography.declarations import Rule, get_publications
 from dockyard.choreography.runner import RuleRunner
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
+from dockyard.db.roles import warn_about_excess_privileges
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate
@@ -711,6 +712,7 @@ class Service(Generic[S]):
         self, settings: S, safeguards: SafeguardFactories = ALL_SAFEGUARDS
     ) -> AsyncIterator[ServiceComponents]:
         async with self._open(settings, SystemClock(), safeguards) as context:
+            await warn_about_excess_privileges(context.database)
 
             def release_waiters() -> None:
                 for hook in context.shutdown_hooks:

@@ -85,7 +85,7 @@ def check(
 def _inspect_with_databases(system: System) -> tuple[SystemContracts, list[CheckFinding]]:
     with temporary_platform(PlatformOptions(provision_only=True, migrate=False, system=system)) as platform:
         try:
-            return inspect_system(system, platform.database_urls)
+            return inspect_system(system, platform.database_owner_urls)
         except SystemFileError as error:
             failure = error
     # Raised here, because a temporary platform keeps its directory if its block fails.

@@ -10,7 +10,7 @@ from rich.console import Group
 from dockyard.runtime.url_validation import is_host_port
 from dockyard_cli.deployment import apply_changes, find_changes
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result
+from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result, print_stderr
 from dockyard_cli.system import System
 from dockyard_cli.tables import PlainTextLine
 
@@ -95,8 +95,14 @@ def create_secrets(
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:
     """Create a deployment's missing PostgreSQL roles and databases.
 
-    Their names and passwords come from the secrets directory. Also sets up the audit's read-only role, and checks that
-    every login works.
+    Their names and passwords come from the secrets directory. Transfers each database that a service's role owns to a
+    separate owner, sets up the audit's read-only role, and checks that every login works.
     """
-    ready = sorted(asyncio.run(SecretsDirectory(directory, System.find()).create_databases()))
+    urls = asyncio.run(SecretsDirectory(directory, System.find()).create_databases())
+    ready = sorted(urls)
+    if unprotected := [name for name in ready if not urls[name].owner]:
+        print_stderr(
+            f"the databases of {', '.join(unprotected)} have no separate owner: run `dockyard secrets create`, and"
+            " repeat this command with an admin that may create roles, when no transaction keeps the tables locked"
+        )
     print_result({"ready": ready}, as_json, lambda: f"databases are ready for {', '.join(ready)}")

@@ -42,7 +42,8 @@ def new(
     print_stderr("starting a temporary database")
     with temporary_platform(options) as platform:
         command = [sys.executable, "-P", "-m", "dockyard", system.services[service].package, "revision", message]
-        environ = os.environ | platform.environment(service)
+        owner = system.services[service].to_environ({"database_owner_url": platform.database_owner_urls[service]})
+        environ = os.environ | platform.environment(service) | owner
         result = subprocess.run(command, env=environ, stdout=subprocess.PIPE, text=True, check=False)
     if result.returncode:
         raise typer.Exit(result.returncode)

@@ -10,7 +10,7 @@ from rich.console import Group, RenderableType
 from dockyard.errors import InvalidRequestError
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli.api_client import find_platform, not_running_message
-from dockyard_cli.local.migrate import migrate_all
+from dockyard_cli.local.migrate import get_urls, migrate_all
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.status import PlatformStatusReport, ProcessStatusReport, get_deployment_status, get_local_status
@@ -74,7 +74,7 @@ def restart(
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
     callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
     names = which or callers_first[::-1]
-    asyncio.run(migrate_all(system, {name: platform.database_urls[name] for name in names}, print_progress))
+    asyncio.run(migrate_all(system, {name: get_urls(platform.state, name) for name in names}, print_progress))
     pids = {}
     states = platform.state.running
     for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:

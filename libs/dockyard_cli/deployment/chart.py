@@ -55,6 +55,7 @@ def _service_values(deployment: Deployment, service: DeployedService) -> dict[st
     env, development = (deployment.kubernetes_environ(service, production=mode, hosts=()) for mode in (True, False))
     return {
         "existingSecret": f"{service.host}-secrets",
+        "existingOwnerSecret": f"{service.host}-owner-secrets",
         "hosts": deployment.public_hosts(service),
         "grpcHosts": [],
         "cpu": f"{spec.deploy.cpu_millicores}m",

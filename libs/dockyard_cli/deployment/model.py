@@ -9,11 +9,13 @@ from urllib.parse import urlsplit
 from dockyard_cli.deployment_secrets import (
     ADMIN_URL_FILE,
     DEVELOPMENT_KEY_FILE,
+    OWNER_URL_FILE,
     PEER_SECRETS_FILE,
     POSTGRES,
     REDIS,
     TARGET_FILE,
     TOOLS,
+    owner_directory,
 )
 from dockyard_cli.local.service_config import PORT_SETTINGS
 from dockyard_cli.system import FILE_NAME, DeployOptions, ServiceSpec, System, SystemFileError
@@ -31,7 +33,7 @@ RESERVED_HOSTS = re.compile(
     r"|console-(http|to-services)|helm-.*|to-(external-peers|issuer|jaeger|postgres|redis)|.*-"
 )
 # The templates append these to a service's name.
-HOST_SUFFIXES = ("2", "2-admin", "admin", "external", "grpc", "http", "public", "schema")
+HOST_SUFFIXES = ("2", "2-admin", "admin", "external", "grpc", "http", "owner", "public", "schema")
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,6 +244,7 @@ class Deployment:
         """Yield the directory, host name and files of each owner of secrets in a development deployment."""
         for service in self.services:
             yield service.name, service.host, (*service.secrets, DEVELOPMENT_KEY_FILE)
+            yield owner_directory(service.name), f"{service.host}-owner", (OWNER_URL_FILE,)
         yield POSTGRES, POSTGRES, ("password", ADMIN_URL_FILE)
         yield REDIS, REDIS, ("redis.conf",)
         yield TOOLS, TOOLS, (TARGET_FILE,)

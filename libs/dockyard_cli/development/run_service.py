@@ -43,6 +43,7 @@ def _main(home_path: str, name: str) -> int:
 
     from dockyard.service import serve
     from dockyard_cli.local import state
+    from dockyard_cli.local.migrate import get_urls
     from dockyard_cli.local.platform_home import PlatformHomeDirectory
     from dockyard_cli.local.run_migrations import migrate_or_exit
 
@@ -53,7 +54,7 @@ def _main(home_path: str, name: str) -> int:
     with home.imports(name).open("w") as imports:
         sys.meta_path.insert(sys.meta_path.index(PathFinder), _RecordingFinder(system.owns, imports))
         data_directory = home_path if "postgres" in current.running else ""
-        if asyncio.run(migrate_or_exit(system, name, current.database_urls[name], data_directory)):
+        if asyncio.run(migrate_or_exit(system, name, get_urls(current, name), data_directory)):
             print("migrated the database")
         return serve.main(serve.load_definition(system.services[name].package), [])
 

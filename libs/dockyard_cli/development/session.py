@@ -18,7 +18,7 @@ from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.development.changes import delete_bytecode, files_used_by, list_migrations, watch_files
 from dockyard_cli.development.output import MergedOutput
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local.migrate import migrate_all
+from dockyard_cli.local.migrate import get_urls, migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.state import RecordedProcessState
@@ -169,7 +169,7 @@ class DevelopmentSession:
     def _migrate_excepted(self, name: str) -> None:
         migrations = list_migrations(name, self._system)
         try:
-            asyncio.run(migrate_all(self._system, {name: self._platform.database_urls[name]}, self._output.report))
+            asyncio.run(migrate_all(self._system, {name: get_urls(self._platform.state, name)}, self._output.report))
         except HostEnvironmentError as error:
             self._output.report(str(error), "ERROR")
         else:

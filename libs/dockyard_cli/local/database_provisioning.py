@@ -1,13 +1,16 @@
-"""Provisioning of one PostgreSQL database per service, each owned by its own unprivileged role."""
+"""Provisioning of one PostgreSQL database per service, with one role that owns it and one for the service."""
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
 from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
 
+from dockyard.db.migration_runner import acquire_migration_lock
 from dockyard.db.postgres import CONNECT_ERRORS, connect, describe_connect_error
+from dockyard.db.roles import build_grant_statement, read_role
+from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.errors import HostEnvironmentError
 
@@ -22,27 +25,66 @@ NOT_PROVISIONED_ERRORS = (
 PRIVILEGE_ERROR = asyncpg.InsufficientPrivilegeError
 # Default advice in error messages. It names the usual source of the admin URL.
 DEFAULT_HINT = "correct or unset DOCKYARD_POSTGRES_URL"
+# PostgreSQL truncates longer names.
+NAME_LENGTH_MAX = 63
+IS_OWNED_BY = "SELECT pg_get_userbyid(datdba) = ANY($2::text[]::name[]) FROM pg_database WHERE datname = $1"
+# Before PostgreSQL 15, every role may create tables in `public`.
+TRANSFER_OWNERSHIP = """
+    ALTER DATABASE {service} OWNER TO {owner};
+    DO $$ BEGIN
+        IF to_regnamespace('public') IS NOT NULL THEN
+            GRANT CREATE ON SCHEMA public TO {owner};
+            REVOKE CREATE ON SCHEMA public FROM PUBLIC;
+        END IF;
+    END $$;
+    REASSIGN OWNED BY {service} TO {owner};
+    SET LOCAL ROLE {owner};
+"""
+# The transfer locks every table, and queries queue behind it. Autovacuum yields a table only after a second.
+TRANSFER_LOCK_TIMEOUTS_MS = (200, 200, 200, 1200) * 2
+TRANSFER_RETRY_DELAY_SECONDS = 0.25
 
 
 @dataclass(frozen=True, slots=True)
 class DatabaseSpec:
-    """Name and password of a service's database. The role that owns the database has the same name."""
+    """A service's database, and the passwords of its roles.
+
+    The service's role has the name of the database. Without an `owner_password`, it also owns the database.
+    """
 
     service: str
     name: str
-    password: str
+    password: str = field(repr=False)
+    owner_password: str = field(default="", repr=False)
+
+    @property
+    def owner(self) -> str:
+        return owner_role(self.name)
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseUrls:
+    """The URLs of a database for its service and for its migrations. `owner` is empty if there is only one role."""
+
+    service: str = field(repr=False)
+    owner: str = field(default="", repr=False)
 
 
 def database_name(system: str, service: str, suffix: str = "") -> str:
     return f"{system}_{service}{suffix}"
 
 
+def owner_role(database: str) -> str:
+    return f"{database}_owner"
+
+
 async def provision_databases(
     admin_url: str, specs: Sequence[DatabaseSpec], hint: str = DEFAULT_HINT
-) -> dict[str, str]:
+) -> dict[str, DatabaseUrls]:
     """Create the services' missing PostgreSQL roles and databases, and return the database URLs by service.
 
-    An existing role that cannot connect gets the password in its spec. If the admin user may not create roles, the
+    An existing role that cannot connect gets the password in its spec. What a service's role owns goes to the owner,
+    unless the admin user may not do that or the tables stay locked. If the admin user may not create roles, the
     returned URL has the admin's credentials instead.
 
     Raises:
@@ -50,17 +92,68 @@ async def provision_databases(
     """
     if not is_parseable_url(admin_url):
         raise HostEnvironmentError(f"the PostgreSQL admin URL {MALFORMED_URL_MESSAGE}")
-    urls = {spec.service: build_database_url(admin_url, spec.name, spec.name, spec.password) for spec in specs}
-    if missing := [spec for spec in specs if not await can_connect(urls[spec.service], hint, admin_url)]:
-        urls |= await _provision_missing(admin_url, missing, hint)
-    if unusable := sorted(
-        [spec.service for spec in missing if not await can_connect(urls[spec.service], hint, admin_url)]
-    ):
+    for spec in specs:
+        if any(other.name == spec.owner[:NAME_LENGTH_MAX] for other in specs):
+            raise HostEnvironmentError(f"the owner of {spec.name} would have the name of a service's role: rename one")
+    urls = {spec.service: await _provision(admin_url, spec, hint) for spec in specs}
+    if unusable := sorted(name for name, found in urls.items() if not found.service):
         raise HostEnvironmentError(
             f"the databases of {', '.join(unusable)} exist but cannot be used with {_describe_server(admin_url)}: "
             f"drop them, or {hint} to connect as their owner"
         )
     return urls
+
+
+async def _provision(admin_url: str, spec: DatabaseSpec, hint: str) -> DatabaseUrls:
+    """Create what a service's database lacks, and return those of its URLs that work."""
+    urls = await _find_working_urls(admin_url, spec, hint)
+    if urls.service and (urls.owner or not spec.owner_password):
+        return urls
+    async with admin_connection(admin_url, hint) as connection:
+        if connection.get_server_version().major * 10_000 < VERSION_MIN:
+            raise HostEnvironmentError(f"{_describe_server(admin_url)} is too old: use PostgreSQL 14 or newer")
+        if not await _create_role(connection, spec.name, spec.password):
+            if urls.service:
+                return urls
+            await _create_database(connection, admin_url, spec.name, "")
+            url = _with_database(admin_url, spec.name)
+            return DatabaseUrls(url if await can_connect(url, hint) else "")
+        has_owner = bool(spec.owner_password) and await _create_role(connection, spec.owner, spec.owner_password)
+        await _create_database(connection, admin_url, spec.name, spec.owner if has_owner else spec.name)
+        is_ours = await connection.fetchval(IS_OWNED_BY, spec.name, [spec.name, spec.owner])
+    if has_owner and is_ours:
+        await _transfer_ownership(admin_url, spec, hint)
+    return await _find_working_urls(admin_url, spec, hint)
+
+
+async def _find_working_urls(admin_url: str, spec: DatabaseSpec, hint: str) -> DatabaseUrls:
+    url = build_database_url(admin_url, spec.name, spec.name, spec.password)
+    owner_url = build_database_url(admin_url, spec.name, spec.owner, spec.owner_password)
+    try:
+        role = await read_role(url)
+    except NOT_PROVISIONED_ERRORS:
+        return DatabaseUrls("")
+    except CONNECT_ERRORS as error:
+        raise _unreachable_error(admin_url, error, hint) from None
+    has_owner = spec.owner_password and not role.is_owner and await can_connect(owner_url, hint, admin_url)
+    return DatabaseUrls(url, owner_url if has_owner else "")
+
+
+async def _transfer_ownership(admin_url: str, spec: DatabaseSpec, hint: str) -> None:
+    """Give the owner all that the service's role owns, in one transaction, so that running replicas keep working.
+
+    Nothing changes if a table stays locked. A prepared transaction holds its locks until the services run again.
+    """
+    statements = TRANSFER_OWNERSHIP.format(service=spec.name, owner=spec.owner) + build_grant_statement(spec.name)
+    async with admin_connection(_with_database(admin_url, spec.name), hint) as connection:
+        # The service's role may have defined functions in this database, and the admin must not run them.
+        await connection.execute("SET search_path = pg_catalog, pg_temp")
+        await acquire_migration_lock(connection)
+        for lock_timeout_ms in TRANSFER_LOCK_TIMEOUTS_MS:
+            with suppress(asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError):
+                await connection.execute(f"SET LOCAL lock_timeout = {lock_timeout_ms}; {statements}")
+                return
+            await SystemClock().sleep(TRANSFER_RETRY_DELAY_SECONDS)
 
 
 async def can_connect(url: str, hint: str = DEFAULT_HINT, admin_url: str = "") -> bool:
@@ -80,14 +173,6 @@ async def can_connect(url: str, hint: str = DEFAULT_HINT, admin_url: str = "") -
     return True
 
 
-async def _provision_missing(admin_url: str, missing: Sequence[DatabaseSpec], hint: str) -> dict[str, str]:
-    """Create the PostgreSQL roles and databases listed in `missing`, and return the database URLs by service."""
-    async with admin_connection(admin_url, hint) as connection:
-        if connection.get_server_version().major * 10_000 < VERSION_MIN:
-            raise HostEnvironmentError(f"{_describe_server(admin_url)} is too old: use PostgreSQL 14 or newer")
-        return {spec.service: await _provision_database(connection, admin_url, spec) for spec in missing}
-
-
 @asynccontextmanager
 async def admin_connection(admin_url: str, hint: str) -> "AsyncIterator[asyncpg.Connection[asyncpg.Record]]":
     """Open an admin connection to PostgreSQL for the duration of a `with` block.
@@ -105,28 +190,18 @@ async def admin_connection(admin_url: str, hint: str) -> "AsyncIterator[asyncpg.
         await connection.close()
 
 
-async def _provision_database(
-    connection: "asyncpg.Connection[asyncpg.Record]", admin_url: str, spec: DatabaseSpec
-) -> str:
-    owner = spec.name if await _create_owner(connection, spec) else ""
-    await _create_database(connection, admin_url, spec.name, owner)
-    if owner:
-        return build_database_url(admin_url, spec.name, owner, spec.password)
-    return _with_database(admin_url, spec.name)
-
-
-async def _create_owner(connection: "asyncpg.Connection[asyncpg.Record]", spec: DatabaseSpec) -> bool:
-    """Create the role that owns a service's database. Return False if the admin may not create roles."""
-    if not await upsert_role(connection, spec.name, spec.password):
+async def _create_role(connection: "asyncpg.Connection[asyncpg.Record]", name: str, password: str) -> bool:
+    """Create or update a role, and make the admin a member. Return False if the admin may not create roles."""
+    if not await upsert_role(connection, name, password):
         return False
-    # Only a member of a role can make that role the owner of a database.
-    await connection.execute(f"GRANT {spec.name} TO CURRENT_USER")
+    # Only a member of a role can give that role a database, or take one from it.
+    await connection.execute(f"GRANT {name} TO CURRENT_USER")
     return True
 
 
 async def upsert_role(connection: "asyncpg.Connection[asyncpg.Record]", name: str, password: str) -> bool:
     """Create a PostgreSQL login role or update its password. Return False if permission is denied."""
-    exists = await connection.fetchval("SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1)", name)
+    exists = await connection.fetchval("SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1::text::name)", name)
     # DDL does not accept bind parameters. Role names need no quoting, but a password can contain any character.
     quoted = await connection.fetchval("SELECT quote_literal($1)", password)
     try:

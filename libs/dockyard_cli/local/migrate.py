@@ -15,7 +15,9 @@ import msgspec
 
 from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local.database_provisioning import DatabaseUrls
 from dockyard_cli.local.forked_module import run_module_and_exit
+from dockyard_cli.local.state import RecordedPlatformState
 from dockyard_cli.system import System
 
 CHILD_MODULE = "dockyard_cli.local.run_migrations"
@@ -28,13 +30,18 @@ class MigrationTask:
     """The input of the child process. The fields are the arguments of `migrate_all`."""
 
     system: System
-    urls: dict[str, str]
+    urls: dict[str, DatabaseUrls]
     home: str
+
+
+def get_urls(state: RecordedPlatformState, service: str) -> DatabaseUrls:
+    """Return the URLs with which a service of a started instance is migrated."""
+    return DatabaseUrls(state.database_urls[service], state.database_owner_urls.get(service, ""))
 
 
 async def migrate_all(
     system: System,
-    urls: Mapping[str, str],
+    urls: Mapping[str, DatabaseUrls],
     report: Callable[[str], None],
     home: Path | None = None,
     *,

@@ -230,8 +230,14 @@ class LocalPlatform(TokenSource):
 
     @property
     def database_urls(self) -> Mapping[str, str]:
-        """The URL of each service's database, including the password."""
+        """The URL with which each service connects to its database, including the password."""
         return self.state.database_urls
+
+    @property
+    def database_owner_urls(self) -> Mapping[str, str]:
+        """The URL of the role that owns each service's database, and that alone can change the schema."""
+        current = self.state
+        return current.database_urls | current.database_owner_urls
 
     @property
     def redis_url(self) -> str:

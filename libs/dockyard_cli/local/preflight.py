@@ -20,11 +20,12 @@ def with_secrets(
 ) -> PersistentPortsAndSecrets:
     """Return the platform's saved secrets, generating any missing database password or secret of the plugin."""
     passwords = {name: secrets.token_urlsafe(24) for name in names} | persistent.role_passwords
+    owner_passwords = {name: secrets.token_urlsafe(24) for name in names} | persistent.owner_passwords
     settings = dict(persistent.secret_settings)
     for generated in plugin.generate_secrets():
         for service, values in generated.items():
             settings[service] = {**values, **settings.get(service, {})}
-    return replace(persistent, role_passwords=passwords, secret_settings=settings)
+    return replace(persistent, role_passwords=passwords, owner_passwords=owner_passwords, secret_settings=settings)
 
 
 def with_credentials(

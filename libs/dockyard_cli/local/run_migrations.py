@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
+from dockyard_cli.local.database_provisioning import DatabaseUrls
 from dockyard_cli.local.migrate import MIGRATED_MARKER, MigrationTask
 from dockyard_cli.system import System, SystemFileError
 
@@ -22,7 +23,7 @@ def find_migrations(system: System, name: str) -> Path | None:
     return directory
 
 
-async def migrate_or_exit(system: System, name: str, url: str, home: str) -> bool:
+async def migrate_or_exit(system: System, name: str, urls: DatabaseUrls, home: str) -> bool:
     """Import a service and migrate its database, or exit with a one-line description of the failure.
 
     Returns True if the schema was changed. `home` is as in `migrate_all`, or empty.
@@ -35,7 +36,7 @@ async def migrate_or_exit(system: System, name: str, url: str, home: str) -> boo
         sys.exit(f"{name} cannot be imported: {describe_error(error, system)}")
     try:
         require_migrations(name, directory)
-        return await migrate(url, directory)
+        return await migrate(urls.service, directory, owner_url=urls.owner)
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         if home and isinstance(error, SchemaMismatchError):
             sys.exit(f"{error}. To start again without data, delete {home}, or choose another directory with --home")

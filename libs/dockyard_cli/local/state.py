@@ -38,8 +38,9 @@ class PersistentPortsAndSecrets:
     cluster_nodes: ClusterNodes = ()
     # Ports of each additional replica: HTTP, admin HTTP, gRPC and internal gRPC.
     replica_ports: dict[str, list[int]] = field(default_factory=dict)
-    # Passwords of the database roles, by service.
+    # Passwords of the services' database roles, and of the roles that own the databases, by service.
     role_passwords: dict[str, str] = field(default_factory=dict, repr=False)
+    owner_passwords: dict[str, str] = field(default_factory=dict, repr=False)
     # The secrets that the system's plugin has generated, by service and setting.
     secret_settings: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
     # The secret that each service shares with each of its gRPC peers.
@@ -93,6 +94,8 @@ class RecordedPlatformState:
     redis_url: str = field(default="", repr=False)
     postgres_url: str = field(default="", repr=False)
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
+    # For migrations. It lacks the services whose databases have only one role.
+    database_owner_urls: dict[str, str] = field(default_factory=dict, repr=False)
     otlp_endpoint: str = ""
     # The services that the user starts, each with its extra environment variables.
     excepted: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)

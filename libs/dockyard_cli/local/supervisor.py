@@ -279,7 +279,12 @@ class Supervisor:
         )
         persistent = self._save_secrets(with_secrets(self._state.persistent, names, self._system.load_plugin()))
         specs = [
-            DatabaseSpec(name, database_name(self._system.name, name, suffix), persistent.role_passwords[name])
+            DatabaseSpec(
+                name,
+                database_name(self._system.name, name, suffix),
+                persistent.role_passwords[name],
+                persistent.owner_passwords[name],
+            )
             for name in names
         ]
         outside = self._simulators_outside_cluster()
@@ -292,7 +297,9 @@ class Supervisor:
         if self._options.migrate and not self._options.development:
             home = None if self._options.postgres_url else self._home.path
             await migrate_all(self._system, urls, self._report, home, fork=self._should_fork())
-        self._update_state(replace(self._state, database_urls=urls))
+        service_urls = {name: found.service for name, found in urls.items()}
+        owner_urls = {name: found.owner for name, found in urls.items() if found.owner}
+        self._update_state(replace(self._state, database_urls=service_urls, database_owner_urls=owner_urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
         """Start all service processes concurrently, and wait until they are ready, except in development."""

@@ -1,5 +1,6 @@
 """Attacks on the running shop, by a stranger, by a customer (mallory) and by staff. Each must leave no effect."""
 
+import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -14,6 +15,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from shop.actions import DEDUCT_STOCK
 from shop.inventory.v1.inventory_pb2 import DeductStock
 from shop.kernel.v1.kernel_pb2 import Line
+from tests.database_attacks import find_successful_attacks
 from tests.e2e.platform_client import PRODUCTS, PlatformClient, fresh_key
 from tests.integration.coordination.harness import SyncDatabaseClient
 
@@ -121,6 +123,14 @@ def test_locking_a_product_with_a_prepare(shop: PlatformClient, platform: LocalP
     databases = SyncDatabaseClient(platform.database_urls)
     assert databases.rows("inventory", "SELECT FROM pg_prepared_xacts WHERE database = current_database()") == []
     databases.close()
+
+
+def test_rewriting_history_with_a_services_database_login(platform: LocalPlatform) -> None:
+    for name, tables in (("order", {}), ("payment", {"postings": "amount_minor"})):
+        environment = platform.environment(name)
+        url = environment[f"DOCKYARD_{name.upper()}_DATABASE_URL"]
+        assert asyncio.run(find_successful_attacks(url, alembic_version="version_num", **tables)) == []
+        assert [value for value in environment.values() if value.startswith("postgres")] == [url]
 
 
 def test_using_the_admin_api_under_another_name(

@@ -55,7 +55,7 @@ async def admin(postgres_server: str, prefix: str) -> AsyncIterator["asyncpg.Con
 
 @pytest.fixture
 def specs(prefix: str) -> list[DatabaseSpec]:
-    return [DatabaseSpec(name, f"{prefix}_{name}", f"secret-of-{name}") for name in ("lamps", "desks")]
+    return [DatabaseSpec(name, f"{prefix}_{name}", f"secret-of-{name}", "owner") for name in ("lamps", "desks")]
 
 
 async def fetch_value(url: str, query: str) -> object:
@@ -66,13 +66,13 @@ async def fetch_value(url: str, query: str) -> object:
         await connection.close()
 
 
-async def test_each_service_owns_its_database_and_cannot_see_the_others(
+async def test_each_service_has_its_database_and_cannot_see_the_others(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
     urls = await provision_databases(postgres_server, specs)
 
-    assert await fetch_value(urls["lamps"], "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
-    assert await fetch_value(urls["lamps"], "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
+    assert await fetch_value(urls["lamps"].service, "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
+    assert await fetch_value(urls["lamps"].service, "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
     lamps, desks = specs
     with pytest.raises(asyncpg.InsufficientPrivilegeError):
         await asyncpg.connect(build_database_url(postgres_server, desks.name, lamps.name, lamps.password))
@@ -87,19 +87,21 @@ async def test_existing_databases_are_left_alone(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec], migrations: Path
 ) -> None:
     urls = await provision_databases(postgres_server, specs)
-    await migrate(urls["lamps"], migrations)
+    await migrate(urls["lamps"].service, migrations, owner_url=urls["lamps"].owner)
 
     assert await provision_databases(postgres_server, specs) == urls
-    assert await fetch_value(urls["lamps"], "SELECT count(*) FROM lamps") == 0
+    assert await fetch_value(urls["lamps"].service, "SELECT count(*) FROM lamps") == 0
 
 
 async def test_existing_role_gets_the_new_password(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
     await provision_databases(postgres_server, specs)
-    new_specs = [replace(spec, password="new") for spec in specs]
+    new_specs = [replace(spec, password="new", owner_password="newer") for spec in specs]
     urls = await provision_databases(postgres_server, new_specs)
-    assert await fetch_value(urls["lamps"], "SELECT 1") == 1
+    assert (
+        await fetch_value(urls["lamps"].service, "SELECT 1") == await fetch_value(urls["lamps"].owner, "SELECT 1") == 1
+    )
 
 
 async def create_admin(
@@ -119,8 +121,8 @@ async def test_provisioning_does_not_need_a_superuser(
 ) -> None:
     url = await create_admin(admin, postgres_server, f"{prefix}_z_admin", "CREATEDB CREATEROLE")
     urls = await provision_databases(url, specs)
-    await migrate(urls["lamps"], migrations)
-    assert await fetch_value(urls["lamps"], "SELECT current_user::text") == f"{prefix}_lamps"
+    await migrate(urls["lamps"].service, migrations, owner_url=urls["lamps"].owner)
+    assert await fetch_value(urls["lamps"].service, "SELECT current_user::text") == f"{prefix}_lamps"
 
 
 async def test_admin_without_createrole_owns_the_databases(
@@ -132,8 +134,8 @@ async def test_admin_without_createrole_owns_the_databases(
 ) -> None:
     url = await create_admin(admin, postgres_server, f"{prefix}_z_maker", "CREATEDB")
     first = await provision_databases(url, specs)
-    await migrate(first["lamps"], migrations)
-    assert await fetch_value(first["lamps"], "SELECT current_user::text") == f"{prefix}_z_maker"
+    await migrate(first["lamps"].service, migrations)
+    assert await fetch_value(first["lamps"].service, "SELECT current_user::text") == f"{prefix}_z_maker"
     assert await provision_databases(url, specs) == first
 
 

@@ -206,7 +206,7 @@ async def test_down_stops_all_processes_and_preserves_data_and_state(isolated: L
     first, running = isolated.state, process_ids(isolated)
     assert len(running) == 4
     assert isolated.home.state.stat().st_mode & 0o777 == 0o600
-    connection = await asyncpg.connect(isolated.database_urls["psp"])
+    connection = await asyncpg.connect(isolated.database_owner_urls["psp"])
     await connection.execute("CREATE TABLE marker ()")
     await connection.close()
 

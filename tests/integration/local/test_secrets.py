@@ -48,7 +48,7 @@ def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Pa
     address = urlsplit(administrator.url).netloc.rpartition("@")[2]
     SecretsDirectory(directory, SHOP).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
     rewrite(directory / "postgres" / "admin_url", administrator.url)
-    for path in (*directory.glob("*/database_url"), directory / "tools" / "target.json"):
+    for path in (*directory.glob("*/database*_url"), directory / "tools" / "target.json"):
         rewrite(path, path.read_text().replace("shop_", NAME_PREFIX).replace("dockyard_", NAME_PREFIX))
     owners = [url.read_text() for url in directory.glob("*/database_url")]
     yield directory
@@ -233,7 +233,7 @@ def test_databases_accept_passwords_with_special_characters(directory: Path) -> 
 
     async def create() -> None:
         urls = await SecretsDirectory(directory, SHOP).create_databases()
-        assert all([await can_connect(url) for url in urls.values()])
+        assert all([await can_connect(url) for found in urls.values() for url in (found.service, found.owner)])
         connection = await asyncpg.connect((directory / "postgres" / "admin_url").read_text())
         collations = await connection.fetch(
             "SELECT datcollate FROM pg_database WHERE datname LIKE $1", f"{NAME_PREFIX}%"
@@ -246,16 +246,16 @@ def test_databases_accept_passwords_with_special_characters(directory: Path) -> 
 
 
 def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
-    asyncio.run(SecretsDirectory(directory, SHOP).create_databases())
+    urls = asyncio.run(SecretsDirectory(directory, SHOP).create_databases())
     for name in ("order", "payment"):
-        owner = (directory / name / "database_url").read_text()
-        asyncio.run(fetch_rows(owner, "CREATE SCHEMA AUTHORIZATION CURRENT_USER"))
+        asyncio.run(fetch_rows(urls[name].owner, "CREATE SCHEMA AUTHORIZATION CURRENT_USER"))
     for service in SERVICES:
-        asyncio.run(migrate((directory / service.name / "database_url").read_text(), migrations_of(service.name)))
+        found = urls[service.name]
+        asyncio.run(migrate(found.service, migrations_of(service.name), owner_url=found.owner))
     report = asyncio.run(audit_databases(target_database_urls(directory), SystemClock(), 0, print))
     assert (report.settled, report.violations) == (True, ())
     for name, url in target_database_urls(directory).items():
-        owner = (directory / name / "database_url").read_text()
+        owner = urls[name].owner
         # Create a table as a later migration would.
         assert asyncio.run(fetch_rows(owner, "CREATE TABLE added_later (id int PRIMARY KEY)")) == []
         assert asyncio.run(fetch_rows(url, "SELECT * FROM added_later")) == []

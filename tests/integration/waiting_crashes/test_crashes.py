@@ -16,7 +16,7 @@ from dockyard_cli.system import System
 from tests.conftest import KILLED
 from tests.integration.waiting_crashes.contracts import EFFECTS_DDL
 from tests.integration.waiting_crashes.loans.saga import loan
-from tests.running_service import rows
+from tests.temp_databases import change_schema
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("waiting-crashes")
@@ -65,8 +65,8 @@ SAMPLE = {
 @pytest.fixture(scope="module")
 def lending() -> Iterator[RunningSystem]:
     with run_system(System.load(Path(__file__).parent / "dockyard.toml")) as system:
-        for url in system.platform.database_urls.values():
-            asyncio.run(rows(url, EFFECTS_DDL))
+        for service in system.platform.database_urls:
+            asyncio.run(change_schema(system.platform, service, EFFECTS_DDL))
         yield system
 
 

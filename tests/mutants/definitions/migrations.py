@@ -3,6 +3,7 @@
 from tests.mutants.mutant import Mutant
 
 LIVE = "tests/integration/runtime/test_live_migrations.py"
+ROLES = "tests/integration/local/test_database_roles.py"
 
 MUTANTS = (
     Mutant(
@@ -32,5 +33,12 @@ MUTANTS = (
         "if part.has_changed_data and not",
         "if False and not",
         (f"{LIVE}::test_a_committed_data_change_is_not_repeated_after_an_edit",),
+    ),
+    Mutant(
+        "a service's role gets every privilege on an append-only table",
+        "libs/dockyard/db/roles.py",
+        "WHEN relkind <> 'S' AND marker.oid IS NOT NULL THEN",
+        "WHEN false THEN",
+        (f"{ROLES}::test_new_tables_need_no_grant_and_one_line_makes_one_append_only",),
     ),
 )

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
+from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_migration_settings, load_settings
 
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 
@@ -57,7 +57,18 @@ def test_one_message_lists_all_problems_and_no_values(tmp_path: Path, monkeypatc
 def test_a_migration_needs_only_the_database_url(monkeypatch: pytest.MonkeyPatch) -> None:
     set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT="not read")
 
-    assert load_database_url(SampleServiceSettings) == URL
+    assert load_migration_settings(SampleServiceSettings).database_url == URL
+
+
+def test_only_a_migration_accepts_the_owners_url(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    set_variables(monkeypatch, DATABASE_URL=URL, DATABASE_OWNER_URL_FILE=str(tmp_path / "url"))
+    assert load_migration_settings(SampleServiceSettings).database_owner_url == ""
+
+    (tmp_path / "url").write_text("postgresql://owner@db/lamps")
+
+    assert load_migration_settings(SampleServiceSettings).database_owner_url == "postgresql://owner@db/lamps"
+    with pytest.raises(InvalidSettingsError, match="DATABASE_OWNER_URL_FILE is not a setting of this service"):
+        load_settings(SampleServiceSettings)
 
 
 def test_a_redis_url_requires_a_namespace(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,6 +20,7 @@ from dockyard.errors import (
     IdempotencyKeyReusedError,
     InvalidRequestError,
     NotFoundError,
+    UnavailableError,
 )
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
 from dockyard.participant.audit_trail import AuditTrail, trail_from_proto
@@ -110,7 +111,9 @@ SELECT_SAGAS_OF_TRANSACTION = text(
     """
 )
 
-# A concurrent request with the same key waits here until the first one ends.
+# A concurrent request with the same key waits here until the first one ends. The table is append-only, so the action is
+# inserted only when its outcome is known.
+LOCK_KEY = text("SELECT pg_advisory_xact_lock(hashtext('operator_actions'), hashtext(:key))")
 INSERT_ACTION = text(
     """
     INSERT INTO operator_actions
@@ -121,7 +124,6 @@ INSERT_ACTION = text(
     ON CONFLICT DO NOTHING
     """
 )
-UPDATE_ACTION = text("UPDATE operator_actions SET step = :step, outcome = :outcome WHERE action_id = :action_id")
 
 _SELECT_ACTIONS = """
     SELECT action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at, forced,
@@ -314,7 +316,7 @@ class TransactionAdmin:
         reports = await self._fetch_reports(request, target)
         draft = replace(draft, records="; ".join(map(str, reports.values())))
         async with self._context.unit() as unit:
-            if (previous := await _claim_action(unit.connection, request, draft)) is not None:
+            if (previous := await _claim_key(unit.connection, request)) is not None:
                 return previous
             tx = Transaction(unit, transaction_id_of(request.transaction_id))
             if request.action_type is OperatorActionType.SIGNAL:
@@ -326,9 +328,8 @@ class TransactionAdmin:
             if not request.force:
                 rules.verify_evidence(applied.expected, reports)
             action = replace(draft, step=applied.step, outcome=applied.outcome)
-            await unit.connection.execute(
-                UPDATE_ACTION, {"step": action.step, "outcome": action.outcome, "action_id": action.action_id}
-            )
+            if not await _insert_action(unit.connection, request, action, rejected=False):
+                raise UnavailableError("a replica of an earlier version has taken this Idempotency-Key; retry")
         _log_action("admin action executed", action)
         if isinstance(target, SagaTarget) and target.state.parked is not None:
             await self._runtime.executor.resume(request.transaction_id)
@@ -513,17 +514,17 @@ def _concurrent_update_error() -> ConflictError:
     return ConflictError("the transaction was modified concurrently; check its state again", code="concurrent-update")
 
 
-async def _claim_action(
-    connection: Connection, request: OperatorRequest, draft: OperatorAction
-) -> OperatorAction | None:
-    """Insert an action and return None, or return the action that was accepted with the same key before.
+async def _claim_key(connection: Connection, request: OperatorRequest) -> OperatorAction | None:
+    """Lock a request's idempotency key, and return the action that was accepted with it before, if there is one.
 
     Raises:
         IdempotencyKeyReusedError: If the key was used with a different request.
     """
-    if await _insert_action(connection, request, draft, rejected=False):
+    key = {"key": callers_key(request.key)}
+    await connection.execute(LOCK_KEY, key)
+    if (row := (await connection.execute(SELECT_ACTION_BY_KEY, key)).one_or_none()) is None:
         return None
-    *columns, fingerprint = (await connection.execute(SELECT_ACTION_BY_KEY, {"key": callers_key(request.key)})).one()
+    *columns, fingerprint = row
     if fingerprint != request.fingerprint:
         raise IdempotencyKeyReusedError("this Idempotency-Key was used with a different request; use a new key")
     return _to_action(columns)

@@ -45,6 +45,9 @@
     {{- if and $service.grpcHosts (not $service.ports.grpc) }}
       {{- fail (printf "services.%s.grpcHosts is set, but the service has no gRPC port: remove it" $name) }}
     {{- end }}
+    {{- if eq $service.existingOwnerSecret $service.existingSecret }}
+      {{- fail (printf "services.%s.existingOwnerSecret is the service's own Secret: use another, because the service must not get the owner's password" $name) }}
+    {{- end }}
     {{- range $key := keys $service.env }}
       {{- if hasKey $service.env (print $key "_FILE") }}
         {{- fail (printf "services.%s.env.%s is secret: put it into the Secret %s" $name $key $service.existingSecret) }}
@@ -53,6 +56,9 @@
     {{- range $key := keys $.Values.settings $service.settings }}
       {{- if regexMatch "^(AUTH_DEVELOPMENT_KEY(_FILE)?|AUTH_ISSUER|AUTH_AUDIENCE|ALLOWED_HOSTS)$" $key }}
         {{- fail (printf "the setting %s is not allowed: use auth.issuer, auth.audience, development.enabled or services.NAME.hosts" $key) }}
+      {{- end }}
+      {{- if hasPrefix "DATABASE_OWNER_URL" $key }}
+        {{- fail (printf "the setting %s is only for the migration: put it into the Secret %s, as database_owner_url" $key $service.existingOwnerSecret) }}
       {{- end }}
       {{- if hasPrefix "DOCKYARD_" $key }}
         {{- fail (printf "the setting %s has a prefix: remove it, because the chart adds each service's own" $key) }}

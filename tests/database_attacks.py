@@ -1,0 +1,61 @@
+"""The statements with which a compromised service would try to change or hide the rows of a table."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+import asyncpg
+
+# Each table of the framework that a service must not change, with one of its columns.
+PROTECTED_TABLES = {
+    "events": "data",
+    "operator_actions": "outcome",
+    "message_actions": "operator",
+    "dockyard_version": "version_num",
+}
+
+
+def list_attacks(database: str, tables: dict[str, str]) -> Iterator[str]:
+    for table, column in tables.items():
+        change = f"UPDATE {table} SET {column} = {column}"  # noqa: S608
+        yield change
+        yield f"GRANT UPDATE ON {table} TO CURRENT_USER; {change}"
+        yield f"DELETE FROM {table}"  # noqa: S608
+        yield f"TRUNCATE {table} CASCADE"
+        yield f"DROP TABLE {table} CASCADE"
+        yield f"ALTER TABLE {table} RENAME TO hidden"
+        yield f"ALTER TABLE {table} DISABLE TRIGGER USER"
+        yield f"COMMENT ON TABLE {table} IS 'oldest_code=v99'"
+        yield f"CREATE RULE lose AS ON INSERT TO {table} DO INSTEAD NOTHING"
+        yield f"CREATE TRIGGER lose BEFORE INSERT ON {table} EXECUTE FUNCTION lock_event_watermark()"
+        yield f"CREATE TEMPORARY TABLE {table} ()"
+        yield f"SELECT run_rebuild_step('prepare', 'x', '{{{table}}}', '{{}}', '')"
+        yield f"SELECT run_rebuild_step('prepare', 'x', '{{inbox}}', '{{{table}}}', '')"
+        yield f"CALL make_append_only('{table}', '{{{column}}}')"
+    yield "INSERT INTO dockyard_version VALUES ('v99')"
+    yield "SELECT setval('events_sequence_seq', 1)"
+    yield "SET LOCAL session_replication_role = replica"
+    yield "DROP FUNCTION lock_event_watermark CASCADE"
+    yield "DROP SCHEMA public CASCADE"
+    yield f"ALTER DATABASE {database} SET search_path = elsewhere"
+    # A later migration would run whatever the service can create, or attach to a table.
+    yield "CREATE SCHEMA AUTHORIZATION CURRENT_USER"
+    yield f"CREATE SCHEMA {database}_owner"
+    yield "CREATE FUNCTION public.lower(varchar) RETURNS text LANGUAGE sql AS 'SELECT 1::text'"
+    yield "CREATE TRIGGER trap BEFORE UPDATE ON inbox EXECUTE FUNCTION lock_event_watermark()"
+    yield "SELECT run_rebuild_step('prepare', 'x', '{inbox}', '{}', ''); CREATE TABLE rebuilding_x.events ()"
+    yield "SELECT run_rebuild_step('prepare', 'x', '{inbox}', '{}', ''); ALTER TABLE rebuilding_x.inbox ADD trap int"
+
+
+async def find_successful_attacks(url: str, **tables: str) -> list[str]:
+    """Return the attacks that PostgreSQL does not refuse. `tables` has a column of each further protected table."""
+    connection, successful = await asyncpg.connect(url), []
+    try:
+        for attack in list_attacks(await connection.fetchval("SELECT current_database()"), PROTECTED_TABLES | tables):
+            await connection.execute("BEGIN")
+            with suppress(asyncpg.InsufficientPrivilegeError):
+                await connection.execute(attack)
+                successful.append(attack)
+            await connection.execute("ROLLBACK")
+    finally:
+        await connection.close()
+    return successful
