@@ -25,7 +25,13 @@ from dockyard_cli import (
     with_admin_scheme,
 )
 from lab.load.closed_loop import LoadResults, check_coordination_allowed, open_http_clients, run_closed_loop
-from lab.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
+from lab.load.order_generator import (
+    LIFTED_ORDER_LIMITS,
+    GeneratedOrder,
+    OrderFailureScenario,
+    OrderGenerator,
+    OrderSize,
+)
 from lab.load.process_stats import read_tree_cpu_seconds
 from lab.load.seed import seed_platform
 from lab.load.tokens import sign_tokens
@@ -82,7 +88,7 @@ class Runner(Generic[P_co]):
         lines: OrderSize = OrderSize.ONE,
         seed: int = 1,
     ) -> Iterator[GeneratedOrder]:
-        """Return an endless series of orders. Series with the same arguments differ only in their idempotency keys.
+        """Return an endless series of orders. Series with the same arguments differ only in their keys and customers.
 
         `shares` gives the probability of each simulated failure. By default, all orders are valid.
         """
@@ -155,11 +161,14 @@ R = TypeVar("R", bound=LocalRunner)
 def start_runner(options: PlatformOptions, create: Callable[[LocalPlatform], R], *, keep: bool = False) -> Iterator[R]:
     """Run a seeded temporary platform for the duration of a `with` block.
 
+    It counts each customer's unfinished and failed orders, but allows any number of them.
+
     Args:
         options: What to run.
         create: `Runner` or a subclass.
         keep: True to keep the platform's data and logs.
     """
+    options = options.with_settings("order", **LIFTED_ORDER_LIMITS)
     with temporary_platform(options, print_stderr, keep=keep) as platform:
         runner = create(platform)
         uvloop.run(runner.seed())

@@ -31,6 +31,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
+from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from tests import forked_platform, process_logs, skip_reasons, tracing
 from tests.postgres_servers import running_postgres, server_directory
 from tests.server_processes import start_redis, stop_redis
@@ -61,6 +62,9 @@ os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
 
 # An export that times out loses its spans, and a busy machine can exceed the default of 2 s.
 os.environ["OTEL_EXPORTER_OTLP_TIMEOUT"] = "30"
+
+# Most tests place all their orders as one customer. `tests.customer_limits` restores the defaults for the others.
+os.environ.update(SHOP.services["order"].to_environ(LIFTED_ORDER_LIMITS))
 
 # By default Hypothesis fails an example that takes over 200 ms, and a test whose data is slow to generate.
 hypothesis.settings.register_profile("untimed", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])

@@ -23,6 +23,7 @@ PREFER_WAIT_SECONDS = 20
 OUTAGE_SECONDS_MAX = 120.0
 RETRY_DELAY_SECONDS = 0.25
 NAIVE_NOT_ALLOWED = "naive-not-allowed"
+TOO_MANY_FAILED_ORDERS = "too-many-failed-orders"
 SUCCESS_STATUSES = frozenset({200, 201, 202})
 # Request still in progress, rate limited, bad gateway, unavailable and gateway timeout.
 RETRYABLE_STATUSES = frozenset({409, 429, 502, 503, 504})
@@ -151,6 +152,12 @@ async def place_over_http(
         elapsed = clock.monotonic() - started_at
         if response.status in SUCCESS_STATUSES and parsed.status != "pending":
             return FinishedOrderResult(order, parsed.order_id, str(parsed.status), parsed.reason, elapsed, attempt)
+        if parsed.code == TOO_MANY_FAILED_ORDERS:
+            raise InvalidRequestError(
+                "the simulated customers have used up their failed orders for this hour: "
+                "raise the limit with `dockyard up --set order.failed_orders_per_hour_max=100000`",
+                code=TOO_MANY_FAILED_ORDERS,
+            )
         if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:
             raise DockyardError(f"HTTP {response.status} {parsed.code}", code=parsed.code)
         if response.status in RETRYABLE_STATUSES:

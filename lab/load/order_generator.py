@@ -3,19 +3,22 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from itertools import cycle
 from random import Random
 from typing import Any
+from zlib import crc32
 
 from shop.coordination_modes import CoordinationMode
 
 PRODUCT_COUNT = 1000
 CURRENCY = "EUR"
 CUSTOMER_COUNT = 3000
+# The order service's settings for a load that has more failures per customer than real customers are allowed.
+LIFTED_ORDER_LIMITS = {"unfinished_orders_max": 100_000, "failed_orders_per_hour_max": 100_000}
 LINES_MIN, LINES_MAX = 5, 15
 QUANTITY_MAX = 10
-# The constant A of TPC-C's NURand function for ranges of these sizes. Its constant C is drawn once per run.
+# The constant A of TPC-C's NURand function for a range of this size. Its constant C is drawn once per run.
 ITEM_A = 255
-CUSTOMER_A = 1023
 
 # A naive order stays pending forever after a crash, so the client waits only as long as the order's calls can take.
 # Orders in all other modes eventually finish.
@@ -142,7 +145,7 @@ class OrderGenerator:
     """An endless, reproducible generator of random orders for load tests.
 
     `shares` gives the probability of each simulated failure, such as a declined card. `tokens` holds one access token
-    per customer.
+    per customer. The customers take turns, and also share the failures evenly, so that none reaches its limits early.
     """
 
     def __init__(
@@ -157,12 +160,13 @@ class OrderGenerator:
     ) -> None:
         self._random = Random(seed)
         self._item_c = self._random.randint(0, ITEM_A)
-        self._customer_c = self._random.randint(0, CUSTOMER_A)
         self._shares = dict(shares)
         self._lines = lines
         self._key_prefix = key_prefix
         self._coordination = coordination
-        self._tokens = tokens
+        first = crc32(key_prefix.encode()) % len(tokens)
+        turns = [*tokens[first:], *tokens[:first]]
+        self._ordinary_tokens, self._failing_tokens = cycle(turns), cycle(reversed(turns))
         self._count = 0
 
     def __iter__(self) -> Iterator[GeneratedOrder]:
@@ -172,7 +176,7 @@ class OrderGenerator:
     def next(self) -> GeneratedOrder:
         self._count += 1
         scenario = self._pick_scenario()
-        customer = nurand(self._random, CUSTOMER_A, self._customer_c, 1, len(self._tokens))
+        token = next(self._ordinary_tokens if scenario is OrderFailureScenario.NONE else self._failing_tokens)
         body = {
             "lines": self._generate_lines(scenario),
             "card_token": CARD_TOKENS.get(scenario, "tok_ok"),
@@ -181,7 +185,7 @@ class OrderGenerator:
             ),
             "coordination": self._coordination,
         }
-        return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body, self._tokens[customer - 1])
+        return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body, token)
 
     def _pick_scenario(self) -> OrderFailureScenario:
         roll = self._random.random()

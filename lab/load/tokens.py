@@ -1,5 +1,6 @@
 """The access tokens of a load test, which are signed before it starts so that signing is not measured."""
 
+import secrets
 from dataclasses import dataclass, field
 
 from dockyard_cli import HostEnvironmentError, PlatformEndpoints
@@ -16,7 +17,7 @@ class LoadTokens:
 
     Attributes:
         staff: For creating products and carriers, for probe orders, and for shipping.
-        customers: One token per simulated customer. Each customer has a separate rate limit.
+        customers: One token per simulated customer. Each customer has separate limits.
     """
 
     staff: str = field(repr=False)
@@ -34,12 +35,13 @@ def sign_tokens(platform: PlatformEndpoints) -> LoadTokens:
             "a load test signs in as many customers, so it needs the platform's development key and cannot use"
             " DOCKYARD_TOKEN: use `dockyard up`, or a deployment from `dockyard secrets create --development-key`"
         )
-    issuer = platform.issuer
+    # New customers for each run, so that the failed orders of earlier runs do not count against them.
+    issuer, run = platform.issuer, secrets.token_hex(3)
 
     def sign(subject: str, *scopes: str) -> str:
         return issuer.issue(subject, scopes, lifetime_seconds=LIFETIME_SECONDS)
 
     return LoadTokens(
         staff=sign("load-test", CATALOGUE, CARRIERS, DISPATCH, ORDERS),
-        customers=tuple(sign(f"cust-{number:04d}") for number in range(1, CUSTOMER_COUNT + 1)),
+        customers=tuple(sign(f"cust-{run}-{number:04d}") for number in range(1, CUSTOMER_COUNT + 1)),
     )

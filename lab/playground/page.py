@@ -1,6 +1,7 @@
 """The playground's routes. They place orders through the public API, as a customer with a development token."""
 
 import asyncio
+import secrets
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -16,7 +17,7 @@ from lab.playground.load import AdjustableLoad
 from shop.cli.sample_data import PRODUCTS
 from shop.coordination_modes import CoordinationMode
 
-PATH, CUSTOMER, LOAD_JOB = "/playground", "ada", "load"
+PATH, LOAD_JOB = "/playground", "load"
 CARDS = {
     "tok_ok": "Succeeds",
     "tok_declined": "Is declined",
@@ -101,7 +102,8 @@ def _place_order(page: ConsoleRequest, form: OrderForm, mode: str) -> str:
         "ship_to": build_address(1, form.zone),
         "coordination": mode,
     }
-    headers = {**platform.auth_headers(CUSTOMER), **idempotency_header()}
+    # A new customer each time, because one customer may have only a few declined or waiting orders.
+    headers = {**platform.auth_headers(f"ada-{secrets.token_hex(3)}"), **idempotency_header()}
     try:
         return str(request_json(platform.urls["order"], "POST", "/v1/orders", json=body, headers=headers)["order_id"])
     except ApiResponseError as error:

@@ -24,8 +24,6 @@ EXPERIMENT_TIMEOUT_SECONDS = 120.0
 # A fault ends by itself after this long, in case its experiment is killed.
 FAULT_SECONDS = 40
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Dockside", "postcode": "20457"}
-# More than the ten customers whose failures open the payment service's circuit breaker.
-CUSTOMERS = [f"customer-{number}" for number in range(20)]
 SELECT_LOG = """
     SELECT coalesce(json_agg(entry || jsonb_build_object('at', extract(epoch FROM at)) ORDER BY seq), '[]')::text
       FROM saga_log WHERE saga_id = $1
@@ -46,17 +44,19 @@ class ShopClient(Generic[P]):
     def new_id(self, prefix: str = "tour") -> str:
         return IdGenerator(self.clock).new(prefix)
 
-    async def place(self, sku: str = "lamp", *, key: str = "", customer: str = "ada", **fields: str) -> str:
-        """Place an order for one unit, and return its id without waiting for the checkout."""
-        headers = self._build_headers(customer, key)
+    async def place(self, sku: str = "lamp", *, key: str = "", customer: str = "", **fields: str) -> str:
+        """Place an order for one unit, and return its id without waiting for the checkout.
+
+        Each experiment has its own default customer, because one customer may have only a few failed orders.
+        """
+        headers = self._build_headers(customer or f"ada-{self.opened_at:%H%M%S%f}", key)
         return str(
             (await self.api.post("order", "/v1/orders", _build_order(sku, **fields), headers=headers))["order_id"]
         )
 
     async def place_many(self, count: int) -> list[str]:
-        """Place `count` orders at once, for the `CUSTOMERS` in turn."""
-        customers = (CUSTOMERS[number % len(CUSTOMERS)] for number in range(count))
-        return await asyncio.gather(*(self.place("bulb", customer=customer) for customer in customers))
+        """Place `count` orders at once, each for a new customer."""
+        return await asyncio.gather(*(self.place("bulb", customer=self.new_id("customer")) for _ in range(count)))
 
     async def try_to_place(self, customer: str, sku: str = "bulb") -> httpx.Response:
         """Send one request for an order, and return the response, whatever its status."""

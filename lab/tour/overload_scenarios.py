@@ -12,7 +12,7 @@ import httpx
 from dockyard.telemetry import names
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.tour.audience import Audience, Tone
-from lab.tour.client import CUSTOMERS, ShopClient
+from lab.tour.client import ShopClient
 from lab.tour.stop import Observation, at_least, exactly, guarantee
 
 # A scenario gives up on a protection that has not acted after this long. It is shorter than a fault lasts.
@@ -34,6 +34,8 @@ ORDERS_PER_BURST, ORDERS_BAR_MAX = 40, 160
 COUNT_ORDERS = "SELECT count(*) FROM events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
 
 # Backpressure starts when more than 50 sagas have been running for more than 8 seconds.
+# More than the ten customers whose failures open the payment service's circuit breaker.
+BREAKER_CUSTOMERS = 20
 FIRST_WAVES, LATER_ORDERS, BACKLOG_BAR_MAX = (18, 18, 18), 4, 100
 
 
@@ -122,7 +124,7 @@ async def circuit_breaker(shop: ShopClient[Any], audience: Audience) -> list[Obs
     await breaker.start()
     async with shop.provider_fault(error="unavailable", delay_seconds=SLOW_FAILURE_SECONDS):
         audience.tell(f"The payment provider now fails every call after {SLOW_FAILURE_SECONDS:g} s.")
-        early = await shop.place_many(len(CUSTOMERS))
+        early = await shop.place_many(BREAKER_CUSTOMERS)
         audience.tell(f"{len(early)} customers place an order.")
         await wait_for_states(2)
         late = await shop.place_many(3)
@@ -208,7 +210,7 @@ async def backpressure(shop: ShopClient[Any], audience: Audience) -> list[Observ
         rejections_before = await count_rejections()
         while not (refused := _refused(responses, "backpressure")) and shop.clock.monotonic() < deadline:
             await shop.clock.sleep(1)
-            wave = await asyncio.gather(*map(shop.try_to_place, CUSTOMERS[:LATER_ORDERS]))
+            wave = await asyncio.gather(*(shop.try_to_place(shop.new_id("customer")) for _ in range(LATER_ORDERS)))
             responses += wave
             await tell_backlog(f"New orders: {_describe(wave, 'accepted')}.", "" if wave[-1].is_success else "bad")
     for response in refused[:1]:

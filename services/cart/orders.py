@@ -78,8 +78,10 @@ async def order_matches(order_id: str, items: Mapping[str, int], checkout: Check
 
 
 def _to_error(response: httpx.Response) -> DockyardError:
+    code, message = "", f"the order service responded with {response.status_code}; repeat the request"
+    if response.status_code == 429 and response.headers.get("Content-Type") == "application/problem+json":
+        # The customer needs to know which limit applies.
+        code, message = response.json()["code"], response.json()["detail"]
     delay = response.headers.get("Retry-After", "")
-    return ERRORS.get(response.status_code, InDoubtError)(
-        f"the order service responded with {response.status_code}; repeat the request",
-        retry_after_seconds=int(delay) if delay.isdecimal() else None,
-    )
+    error_class = ERRORS.get(response.status_code, InDoubtError)
+    return error_class(message, code=code, retry_after_seconds=int(delay) if delay.isdecimal() else None)

@@ -13,6 +13,7 @@ from dockyard.choreography import ChoreographyTracker, TrackedStep
 from dockyard.grpc import to_message, to_timestamp
 from dockyard.saga import Failure
 from order import domain
+from order.customers import is_too_large_to_wait
 from order.domain import Order
 from order.service import orders, service
 from shop.checkout_events import FailureEvent
@@ -53,6 +54,7 @@ def start_checkout(tx: Transaction, order: Order, card: str) -> None:
         coordination=order.coordination,
         at=to_timestamp(order.placed_at),
         card=card,
+        cannot_wait=is_too_large_to_wait(order),
         time_left_ms=int((service.settings.choreography_deadline_seconds + service.settings.breakpoint_seconds) * 1000),
     )
     tx.publish(ORDERS, placed, key=order.id)

@@ -11,7 +11,7 @@ from sqlalchemy import select
 
 from dockyard import InDoubtError, InvalidRequestError, RejectedError, Transaction
 from dockyard.auth import current_caller
-from dockyard.errors import IdempotencyKeyReusedError
+from dockyard.errors import IdempotencyKeyReusedError, OverloadedError
 from dockyard.participant import CallResult
 from dockyard.runtime import EnvelopeEncryptor
 from dockyard.telemetry import record_error
@@ -19,6 +19,7 @@ from order import choreography, naive
 from order.admission import order_rate, slots
 from order.catalogue import catalogue, get_prices, load_products
 from order.choreography import checkouts
+from order.customers import CustomerLimitError, lock_customer, lock_customers
 from order.domain import (
     CANCEL_REQUESTED,
     CHOREOGRAPHED,
@@ -81,7 +82,7 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     Raises:
         InvalidRequestError: If the order uses a coordination mode that is disabled.
         IdempotencyKeyReusedError: If the key was used for another order. `details` has its id once it is stored.
-        OverloadedError: If admission control rejects the request. Nothing was stored.
+        OverloadedError: If admission control or one of the customer's limits rejects the request. Nothing was stored.
     """
     _check_coordination(request.coordination)
     deadline = service.context.clock.monotonic() + wait_seconds
@@ -115,6 +116,8 @@ async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> Call
         if (original := await place_order.find_result(key)) is None:
             raise
         raise IdempotencyKeyReusedError(error.message, details={"order_id": original.value.order_id}) from error
+    except CustomerLimitError as error:
+        raise OverloadedError(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
     except InDoubtError:
         # The order may have been stored. If it was not, the slot expires.
         holds_slot = True
@@ -127,6 +130,8 @@ async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> Call
 @service.command(reject_concurrent=True, group_commit=True)
 async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     """Store an order and start its checkout, in one commit."""
+    customer = await lock_customer(tx, new.request.customer_id)
+    customer.check_limits(tx.now)
     prices = await get_prices(tx, [line.sku for line in new.request.lines])
     order = Order.place(new.order_id, new.request, prices, tx.now)
     tx.add(order)
@@ -134,17 +139,24 @@ async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     if order.is_decided:
         # No checkout starts, so no step span would show the rejection.
         record_error(trace.get_current_span(), RejectedError(order.reason, code=order.reason))
-    elif order.coordination == CHOREOGRAPHED:
-        choreography.start_checkout(tx, order, new.card)
-    elif order.coordination == NAIVE:
-        naive.start_checkout(tx, order, new.card)
     else:
-        sagas.start(tx, CHECKOUT_SAGAS[order.coordination], order.id, CheckoutInput.of(order, new.card))
+        customer.add_unfinished(tx, order)
+        _start_checkout(tx, order, new.card)
     return OrderVersion(order.id, order.version)
 
 
+def _start_checkout(tx: Transaction, order: Order, card: str) -> None:
+    if order.coordination == CHOREOGRAPHED:
+        choreography.start_checkout(tx, order, card)
+    elif order.coordination == NAIVE:
+        naive.start_checkout(tx, order, card)
+    else:
+        sagas.start(tx, CHECKOUT_SAGAS[order.coordination], order.id, CheckoutInput.of(order, card))
+
+
 @place_order.prefetch
-async def load_ordered_products(tx: Transaction, group: Sequence[NewOrder]) -> Sequence[Product]:
+async def load_customers_and_products(tx: Transaction, group: Sequence[NewOrder]) -> Sequence[Product]:
+    await lock_customers(tx, [new.request.customer_id for new in group])
     return await load_products(tx, {line.sku for new in group for line in new.request.lines})
 
 
@@ -185,6 +197,7 @@ async def cancel_order(tx: Transaction, request: CancelRequest) -> OrderVersion:
     order = await tx.load(Order, request.order_id)
     if order.request_cancel(request.reason, tx.now):
         if order.is_decided:
+            (await lock_customer(tx, order.customer_id)).add_unfinished(tx, order)
             # A customer may ask again after a rejected cancellation, so the version is part of the saga's id.
             sagas.start(tx, CANCELLATION, f"{order.id}/cancel/{order.version}", CancellationInput())
         elif order.coordination in CHECKOUT_SAGAS:

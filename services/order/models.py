@@ -4,7 +4,7 @@ from datetime import datetime
 from typing import Any, ClassVar
 
 from sqlalchemy import BigInteger, DateTime, Index, Text, text
-from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.dialects.postgresql import ARRAY, JSONB
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from shop.money import Money
@@ -42,6 +42,16 @@ class OrderRow(Base):
     @property
     def total(self) -> Money:
         return Money(self.total_minor, self.currency)
+
+
+class CustomerRow(Base):
+    """A customer's unfinished orders and recent failures. `order.customers` reads and writes this table."""
+
+    __tablename__ = "customers"
+
+    customer_id: Mapped[str] = mapped_column(primary_key=True)
+    open_orders: Mapped[dict[str, int]] = mapped_column(JSONB, server_default="{}")
+    failure_times: Mapped[list[datetime]] = mapped_column(ARRAY(DateTime(timezone=True)), server_default="{}")
 
 
 class Product(Base):

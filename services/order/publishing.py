@@ -51,7 +51,9 @@ def publish(tx: Transaction, order: Order, event: OrderEvent) -> None:
     if isinstance(event, OrderPlaced):
         # `choreography.start_checkout` publishes its own, which also has the card and the address.
         if not is_choreographed:
-            placed = to_message(events_pb2.OrderPlaced, event, ship_to=None, card=None, time_left_ms=None)
+            placed = to_message(
+                events_pb2.OrderPlaced, event, ship_to=None, card=None, time_left_ms=None, cannot_wait=None
+            )
             tx.publish(ORDERS, placed, key=order.id, lazy=True)
     elif (message_type := MESSAGE_TYPES.get(type(event))) is not None:
         tx.publish(ORDERS, to_message(message_type, event, order_id=order.id), key=order.id, lazy=not is_choreographed)

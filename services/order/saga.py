@@ -14,6 +14,7 @@ from dockyard.grpc import to_message
 from dockyard.saga import PendingStep
 from order.admin import UncoordinatedCheckouts
 from order.choreography import checkouts
+from order.customers import is_too_large_to_wait
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Order, OrderLine
 from order.service import orders, service
 from shop.actions import BOOK_SHIPMENT, CHARGE, CONFIRMATION_URL, DEDUCT_STOCK
@@ -35,17 +36,20 @@ class CheckoutInput(msgspec.Struct, frozen=True):
     amount: Money
     ship_to: Address
     card: str = ""
+    cannot_wait: bool = False
 
     @classmethod
     def of(cls, order: Order, card: str) -> Self:
         lines = tuple(OrderLine(line.sku, line.quantity) for line in order.lines)
-        return cls(order.customer_id, lines, order.total, order.ship_to, card)
+        return cls(order.customer_id, lines, order.total, order.ship_to, card, is_too_large_to_wait(order))
 
     def stock_request(self) -> DeductStock:
         return to_message(DeductStock, lines=self.lines)
 
     def charge_request(self) -> ChargeCard:
-        return to_message(ChargeCard, account_id=self.customer_id, amount=self.amount, card=self.card)
+        return to_message(
+            ChargeCard, account_id=self.customer_id, amount=self.amount, card=self.card, cannot_wait=self.cannot_wait
+        )
 
     def shipment_request(self) -> BookShipment:
         return to_message(BookShipment, address=self.ship_to, parcels=1)

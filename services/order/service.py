@@ -6,7 +6,7 @@ from pydantic import Field
 
 from dockyard import Service, ServiceSettings
 from dockyard.runtime import KEY_PATTERN
-from order.domain import Order
+from order.domain import QUANTITY_MAX, Order
 from order.models import Base
 
 CHOREOGRAPHY_DEADLINE_SECONDS = 30.0
@@ -37,6 +37,26 @@ class OrderSettings(ServiceSettings):
         ge=1,
         le=100_000,
         description="Rate limit: orders per customer in ten seconds.",
+    )
+    unfinished_orders_max: int = Field(
+        default=5,
+        ge=1,
+        le=100_000,
+        description="Maximum number of a customer's orders that are pending, wait for 3-D Secure or are being"
+        " cancelled.",
+    )
+    failed_orders_per_hour_max: int = Field(
+        default=10,
+        ge=1,
+        le=100_000,
+        description="Maximum number of a customer's orders that are declined, abandoned or cancelled in one hour.",
+    )
+    waiting_quantity_max: int = Field(
+        default=10,
+        ge=1,
+        le=QUANTITY_MAX,
+        description="Maximum quantity of a product that an order may hold while it waits for 3-D Secure. A larger order"
+        " is rejected if its card needs a confirmation.",
     )
     choreography_deadline_seconds: float = Field(
         default=CHOREOGRAPHY_DEADLINE_SECONDS,

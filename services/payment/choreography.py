@@ -11,7 +11,10 @@ from shop.topics import CHECKOUTS
 
 
 def _charge_request(event: events.StockDeducted) -> ChargeCard:
-    return ChargeCard(account_id=event.checkout.customer_id, amount=event.checkout.total, card=event.checkout.card)
+    checkout = event.checkout
+    return ChargeCard(
+        account_id=checkout.customer_id, amount=checkout.total, card=checkout.card, cannot_wait=checkout.cannot_wait
+    )
 
 
 def _payment_charged(tx: Transaction, event: events.StockDeducted, charge: Charged) -> events.PaymentCharged:

@@ -50,6 +50,7 @@ def get_checkout(event: ForwardEvent) -> events.Checkout:
         card=event.card,
         ship_to=event.ship_to,
         time_left_ms=event.time_left_ms,
+        cannot_wait=event.cannot_wait,
     )
 
 

@@ -34,6 +34,10 @@ document_error("order-confirmed", "The order is confirmed.", ConflictError, Reje
 document_error("order-pending", "The order is still pending.", ConflictError, RejectedError)
 document_error("order-rejected", "The order is rejected.", ConflictError, RejectedError)
 document_error("order-shipped", "The order has shipped.", ConflictError, RejectedError)
+document_error(
+    "too-many-failed-orders", "Too many of the customer's recent orders have failed or were cancelled.", OverloadedError
+)
+document_error("too-many-unfinished-orders", "The customer has too many orders that have not ended.", OverloadedError)
 document_error("too-many-streams", "The user or the replica has too many open event streams.", OverloadedError)
 document_error("total-too-large", "The order's total exceeds the limit for one charge.", RejectedError)
 
@@ -71,7 +75,8 @@ document_error("confirmation-cancelled", "The payment was cancelled before the c
 document_error("confirmation-declined", "The customer declined the payment on the 3-D Secure page.", RejectedError)
 document_error(
     "confirmation-required",
-    "The card needs the customer's confirmation (3-D Secure). Only orchestrated and choreographed orders wait for it.",
+    "The card needs the customer's confirmation (3-D Secure). Only orchestrated and choreographed orders wait for it,"
+    " and only with small quantities.",
     USE_OTHER_CARD,
     RejectedError,
 )

@@ -14,6 +14,7 @@ from shop.coordination_modes import CoordinationMode
 from shop.service_names import PARTICIPANTS
 from tests import forked_module_runner
 from tests.conftest import PlatformFactory
+from tests.customer_limits import DEFAULT_ORDER_LIMITS
 
 SAFE_MODES = [coordination for coordination in CoordinationMode if coordination is not CoordinationMode.NAIVE]
 ORDERS = 40
@@ -33,7 +34,8 @@ pytestmark = pytest.mark.xdist_group("demo")
 @pytest.fixture(scope="module")
 def demo_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     """Yield a separate platform for the demo tests, because uncoordinated orders would fail later audits."""
-    with start_platform(PlatformOptions(environ=LONG_PREPARE_TIMEOUTS)) as platform:
+    options = PlatformOptions(environ=LONG_PREPARE_TIMEOUTS).with_settings("order", **DEFAULT_ORDER_LIMITS)
+    with start_platform(options) as platform:
         yield platform
 
 

@@ -22,6 +22,7 @@ from lab.tour.stop import Outcome, visit
 from shop.audit.runner import audit_databases
 from shop.cli import sample_data
 from tests.conftest import PlatformFactory
+from tests.customer_limits import DEFAULT_ORDER_LIMITS
 from tests.waiting import eventually
 
 TIMEOUT_SECONDS = 90
@@ -33,7 +34,7 @@ NEED_SAFEGUARDS = ("rate-limiting", "backpressure", "circuit-breaker")
 
 @contextmanager
 def start_shop(start_platform: PlatformFactory, options: PlatformOptions) -> Iterator[LocalPlatform]:
-    with start_platform(options) as platform:
+    with start_platform(options.with_settings("order", **DEFAULT_ORDER_LIMITS)) as platform:
         uvloop.run(sample_data.seed(platform, SystemClock(), TIMEOUT_SECONDS))
         yield platform
 

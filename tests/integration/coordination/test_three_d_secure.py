@@ -217,6 +217,13 @@ def test_a_mode_that_cannot_wait_rejects_the_card(harness: CoordinationHarness, 
     harness.check_mode_guarantees(mode, order["order_id"])
 
 
+@pytest.mark.parametrize("mode", WAITING_MODES)
+def test_a_large_order_does_not_hold_its_stock_for_a_confirmation(harness: CoordinationHarness, mode: str) -> None:
+    order = harness.place_and_wait(harness.make_request(mode, card="tok_3ds", lines={"lamp": 11}))
+
+    assert (order["status"], order["reason"]) == ("rejected", "confirmation-required")
+
+
 def test_a_naive_order_and_a_direct_payment_reject_the_card(harness: CoordinationHarness) -> None:
     order = harness.place_and_wait(harness.make_request("naive", card="tok_3ds"))
     body = {"account_id": "ada", "amount": {"minor_units": 100, "currency": "EUR"}, "card_token": "tok_3ds"}

@@ -18,6 +18,7 @@ from dockyard import DockyardError, Service
 from dockyard.eventsourcing import Repository
 from dockyard.runtime import Clock
 from dockyard.telemetry import restore_context, use_context
+from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, OrderRequest
 from order.service import OrderSettings
 from shop.checkout_steps import PARTICIPANTS
@@ -57,10 +58,12 @@ class OrderHarness:
         self.service: Service[OrderSettings] = package.service.service
         self.repository: Repository[Order] = package.service.orders
 
-    async def place(self, coordination: str = CHOREOGRAPHED, *skus: str) -> str:
+    async def place(self, coordination: str = CHOREOGRAPHED, *skus: str, customer_id: str = "ada") -> str:
         """Store an order for two of each product, without admission control, and return its id."""
         handlers, order_id = self.package.handlers, self.service.context.ids.new("ord")
-        request = OrderRequest("ada", tuple(OrderLine(sku, 2) for sku in skus or ("lamp",)), ADDRESS, coordination)
+        request = OrderRequest(
+            customer_id, tuple(OrderLine(sku, 2) for sku in skus or ("lamp",)), ADDRESS, coordination
+        )
         with use_context(restore_context(TRACEPARENT)):
             await handlers.place_order(handlers.NewOrder(order_id, request, "tok_ok"))
         return order_id
@@ -146,6 +149,7 @@ async def open_orders(
     )
     with closed_port() as port:
         defaults: dict[str, Any] = {
+            **LIFTED_ORDER_LIMITS,
             "auth_development_key": ISSUER.public_key,
             "database_url": url,
             "http_port": 1,

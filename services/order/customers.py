@@ -1,0 +1,169 @@
+"""The limits on each customer's unfinished and failed orders, which hold stock without paying for it. See ADR 76.
+
+A customer's row lists the orders that were unfinished when it was last written. The next transaction that locks the row
+looks up what became of them in the event store. Deciding an order therefore needs neither a write nor this lock.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Any
+
+import msgspec
+from sqlalchemy import text
+
+from dockyard import ConflictError, Transaction
+from dockyard.db import Connection, text_arrays
+from order.domain import Order
+from order.service import service
+
+FAILURE_WINDOW = timedelta(hours=1)
+UNFINISHED_RETRY_AFTER_SECONDS = 1.0
+# The events after which an order needs no more work, unless its customer cancels it.
+FINISHING_EVENTS = frozenset({"OrderConfirmed", "OrderShipped", "CancelRejected", "OrderRejected", "OrderCancelled"})
+# The rejections that a customer can cause at will, after the order has held stock or has tried a card.
+FAILURE_REASONS = frozenset(
+    {
+        "card-declined",
+        "confirmation-declined",
+        "confirmation-required",
+        "insufficient-funds",
+        "provider-rejected",
+        "unknown-card",
+        "zone-not-served",
+    }
+)
+
+# Creates or locks rows, in id order to prevent deadlocks, and returns the latest event of each listed order. After a
+# wait for a lock, the row is newer than the snapshot of the events. An order then has no event from its listed version
+# on, and counts as unfinished.
+#
+# Any rejection counts as a failure if the order has waited for its customer, or if it is a TCC order, which tries the
+# card even if there is no stock.
+LOCK_CUSTOMERS = text(
+    """
+    WITH locked AS (
+        INSERT INTO customers (customer_id) SELECT id FROM unnest(:customer_ids) AS id ORDER BY id COLLATE "C"
+        ON CONFLICT (customer_id) DO UPDATE SET open_orders = customers.open_orders
+        RETURNING *
+    )
+    SELECT customer_id, failure_times, order_id, listed.version::int, type, recorded_at, data->>'reason' AS reason,
+           type = 'OrderRejected' AND EXISTS (
+               SELECT FROM events WHERE stream_id = order_id AND stream_type = 'Order'
+                  AND (type = 'PaymentConfirmationRequested' OR data->>'coordination' = 'tcc')) AS has_tried_card
+      FROM locked
+      LEFT JOIN LATERAL jsonb_each_text(open_orders) AS listed (order_id, version) ON true
+      LEFT JOIN LATERAL (
+           SELECT type, recorded_at, data FROM events
+            WHERE stream_id = order_id AND stream_type = 'Order' AND events.version >= listed.version::int
+            ORDER BY events.version DESC LIMIT 1) AS latest ON true
+    """
+).bindparams(*text_arrays("customer_ids"))
+
+SAVE_CUSTOMERS = text(
+    """
+    INSERT INTO customers (customer_id, open_orders, failure_times)
+    SELECT * FROM json_to_recordset(CAST(CAST(:customers AS text) AS json))
+               AS saved (customer_id text, open_orders jsonb, failure_times timestamptz[])
+    ON CONFLICT (customer_id) DO UPDATE SET open_orders = excluded.open_orders, failure_times = excluded.failure_times
+    """
+)
+
+# The read model adds the orders that a replica of the previous release has placed during the upgrade.
+HAS_UNFINISHED_ORDERS = text(
+    """
+    SELECT EXISTS (
+        SELECT FROM (SELECT jsonb_object_keys(open_orders) FROM customers WHERE customer_id = :customer_id
+                     UNION SELECT order_id FROM order_view WHERE customer_id = :customer_id AND status = 'pending'
+                    ) AS listed (order_id)
+         WHERE (SELECT type FROM events WHERE stream_id = order_id AND stream_type = 'Order'
+                 ORDER BY version DESC LIMIT 1) <> ALL (:finishing_events))
+    """
+).bindparams(*text_arrays("finishing_events"))
+
+
+class CustomerLimitError(ConflictError):
+    """An error for an order over a limit. Unlike `OverloadedError`, it does not roll back the rest of its group."""
+
+
+@dataclass(slots=True)
+class Customer:
+    """A locked row of `customers`.
+
+    Attributes:
+        open_orders: By id, the version from which each unfinished order is followed.
+        failure_times: When orders have failed or were cancelled.
+    """
+
+    customer_id: str
+    open_orders: dict[str, int] = field(default_factory=dict)
+    failure_times: list[datetime] = field(default_factory=list)
+
+    def check_limits(self, now: datetime) -> None:
+        """Raise `CustomerLimitError` if the customer may not place another order now."""
+        unfinished_max, failed_max = service.settings.unfinished_orders_max, service.settings.failed_orders_per_hour_max
+        self.failure_times = sorted(time for time in self.failure_times if time > now - FAILURE_WINDOW)
+        if len(self.failure_times) >= failed_max:
+            raise CustomerLimitError(
+                f"{failed_max} of your orders have failed or were cancelled within an hour; try again later",
+                code="too-many-failed-orders",
+                retry_after_seconds=(self.failure_times[-failed_max] + FAILURE_WINDOW - now).total_seconds(),
+            )
+        # Each unfinished order may still fail.
+        if len(self.open_orders) >= min(unfinished_max, failed_max - len(self.failure_times)):
+            raise CustomerLimitError(
+                f"you have {len(self.open_orders)} unfinished orders; confirm their payments, or wait until one ends",
+                code="too-many-unfinished-orders",
+                retry_after_seconds=UNFINISHED_RETRY_AFTER_SECONDS,
+            )
+
+    def add_unfinished(self, tx: Transaction, order: Order) -> None:
+        """Count an order whose checkout or cancellation starts in this transaction."""
+        self.open_orders[order.id] = order.version
+        tx.defer(_save, self)
+
+
+async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None:
+    """Lock customers until the transaction ends, with one statement for all that it has not locked yet."""
+    locked = _get_locked(tx)
+    if missing := [*{*customer_ids} - locked.keys()]:
+        for row in await tx.connection.execute(LOCK_CUSTOMERS, {"customer_ids": missing}):
+            if row["customer_id"] not in locked:
+                locked[row["customer_id"]] = Customer(row["customer_id"], failure_times=row["failure_times"])
+            _count_order(locked[row["customer_id"]], row)
+
+
+async def lock_customer(tx: Transaction, customer_id: str) -> Customer:
+    """Lock a customer, and return the object that all calls of the transaction's group share."""
+    await lock_customers(tx, [customer_id])
+    return _get_locked(tx)[customer_id]
+
+
+async def has_unfinished_orders(tx: Transaction, customer_id: str) -> bool:
+    """Return whether a customer has an order that is pending or being cancelled. Lock the customer to keep it false."""
+    values = {"customer_id": customer_id, "finishing_events": [*FINISHING_EVENTS]}
+    return bool(await tx.connection.scalar(HAS_UNFINISHED_ORDERS, values))
+
+
+def is_too_large_to_wait(order: Order) -> bool:
+    """Return whether an order has too many units of a product to hold them while it waits for 3-D Secure."""
+    return any(line.quantity > service.settings.waiting_quantity_max for line in order.lines)
+
+
+def _get_locked(tx: Transaction) -> dict[str, Customer]:
+    locked: dict[str, Customer] = tx.unit.cache.setdefault(Customer, {})
+    return locked
+
+
+def _count_order(customer: Customer, row: Any) -> None:
+    if row["order_id"] is None:
+        return
+    if row["type"] not in FINISHING_EVENTS:
+        customer.open_orders[row["order_id"]] = row["version"]
+    elif row["type"] == "OrderCancelled" or row["has_tried_card"] or row["reason"] in FAILURE_REASONS:
+        customer.failure_times.append(row["recorded_at"])
+
+
+async def _save(connection: Connection, changed: Sequence[Customer]) -> None:
+    customers = [*{customer.customer_id: customer for customer in changed}.values()]
+    await connection.execute(SAVE_CUSTOMERS, {"customers": msgspec.json.encode(customers).decode()})

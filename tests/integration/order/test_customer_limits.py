@@ -1,0 +1,120 @@
+"""Tests of the limits on a customer's unfinished and failed orders, with their default values."""
+
+from collections.abc import AsyncIterator
+from datetime import timedelta
+
+import pytest
+from prometheus_client import REGISTRY
+
+from order.customers import has_unfinished_orders
+from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
+from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
+from tests.conftest import DatabaseFactory
+from tests.customer_limits import DEFAULT_ORDER_LIMITS
+from tests.integration.order.api_harness import ADDRESS, open_api
+from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.running_service import describe, together
+
+UNFINISHED, FAILED = "too-many-unfinished-orders", "too-many-failed-orders"
+
+
+@pytest.fixture
+async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
+    url = await make_database("order", MIGRATIONS)
+    async with open_orders(url, group_commit_timeout_seconds=60, **DEFAULT_ORDER_LIMITS) as orders:
+        yield orders
+
+
+async def try_to_place(orders: OrderHarness, count: int) -> list[str]:
+    return sorted(map(describe, await together(*(orders.place(ORCHESTRATED) for _ in range(count)))))
+
+
+async def reject(orders: OrderHarness, order_id: str, reason: str, *, after_wait: bool = False) -> None:
+    async with orders.service.transaction() as tx:
+        order = await tx.load(Order, order_id)
+        if after_wait:
+            order.request_payment_confirmation("https://provider.example.com", tx.now, tx.now)
+        order.close_unconfirmed(reason, "", tx.now)
+
+
+async def is_unfinished(orders: OrderHarness) -> bool:
+    async with orders.service.transaction() as tx:
+        return await has_unfinished_orders(tx, "ada")
+
+
+async def test_concurrent_orders_on_two_replicas_stop_exactly_at_the_limit(orders: OrderHarness) -> None:
+    async with open_orders(orders.url, second=True, **DEFAULT_ORDER_LIMITS) as replica:
+        outcomes = await together(*(one.place(mode) for mode in COORDINATIONS * 3 for one in (orders, replica)))
+    assert sorted(map(describe, outcomes)) == ["done"] * 5 + [UNFINISHED] * 25
+    assert len(await orders.rows("SELECT FROM event_streams")) == 5
+
+
+async def test_a_refused_order_does_not_disturb_its_group(orders: OrderHarness) -> None:
+    def count_failed_groups() -> float | None:
+        return REGISTRY.get_sample_value("dockyard_groups_failed_total", {"handler": "place-order"})
+
+    before = count_failed_groups()
+    outcomes = await together(*(orders.place(customer_id=name) for name in ["ada"] * 6 + ["grace"]))
+    assert [*map(describe, outcomes)] == ["done"] * 5 + [UNFINISHED, "done"]
+    assert count_failed_groups() == before
+
+
+async def test_a_replay_is_answered_and_a_refused_key_stays_free(orders: OrderHarness) -> None:
+    async with open_api(orders) as api:
+        placed = [await api.rest.place(f"key-{number}") for number in range(5)]
+        for client in (api.rest, api.grpc):
+            assert (await client.place("sixth")).error_code == UNFINISHED
+            assert (await client.place("key-0")).order_id == placed[0].order_id
+        await orders.confirm(placed[1].order_id)
+        assert (await api.grpc.place("sixth")).status == "pending"
+
+
+async def test_every_kind_of_failure_counts_for_an_hour(orders: OrderHarness) -> None:
+    for reason in ("card-declined", "insufficient-funds", "unknown-card", "confirmation-required", "zone-not-served"):
+        await reject(orders, await orders.place(), reason)
+    await reject(orders, await orders.place(), "checkout-timed-out", after_wait=True)
+    await reject(orders, await orders.place(TCC), "out-of-stock")
+    await orders.cancel(pending := await orders.place())
+    await reject(orders, pending, "cancel-requested")
+    await orders.confirm(confirmed := await orders.place())
+    last = await orders.place()
+    await orders.cancel(confirmed)
+    async with orders.service.transaction() as tx:
+        (await tx.load(Order, confirmed)).cancel(tx.now)
+    # The last order could become the tenth failure.
+    assert await try_to_place(orders, 1) == [UNFINISHED]
+    await reject(orders, last, "card-declined")
+
+    async with open_api(orders) as api:
+        body = {"lines": [{"sku": "lamp", "quantity": 1}], "card_token": "tok_ok", "ship_to": ADDRESS}
+        refused = await api.rest.client.post("/v1/orders", json=body, headers={"Idempotency-Key": "key"})
+    assert (refused.status_code, refused.json()["code"]) == (429, FAILED)
+    assert 1800 < int(refused.headers["Retry-After"]) <= 3600
+    await orders.place(customer_id="grace")
+
+    await orders.rows("UPDATE customers SET failure_times[1] = failure_times[1] - $1::interval", timedelta(hours=1))
+    assert await try_to_place(orders, 2) == ["done", UNFINISHED]
+
+
+async def test_rejections_that_the_customer_did_not_cause_do_not_count(orders: OrderHarness) -> None:
+    for reason in ("out-of-stock", "no-capacity", "checkout-timed-out") * 2:
+        await reject(orders, await orders.place(), reason)
+        await orders.place(CHOREOGRAPHED, "unicorn")
+    assert await try_to_place(orders, 6) == ["done"] * 5 + [UNFINISHED]
+
+
+async def test_orders_of_the_previous_release_are_found(orders: OrderHarness) -> None:
+    assert not await is_unfinished(orders)
+    first, *others = [await orders.place() for _ in range(3)]
+    await orders.confirm(first)
+    await orders.rows("DELETE FROM customers")
+    await orders.rows(LIST_UNFINISHED_ORDERS)
+    assert await is_unfinished(orders)
+    assert await orders.rows("SELECT jsonb_object_keys(open_orders) FROM customers") == [(id_,) for id_ in others]
+
+    await orders.project()
+    await orders.rows("DELETE FROM customers")
+    for order_id in others:
+        assert await is_unfinished(orders)
+        await orders.confirm(order_id)
+    assert not await is_unfinished(orders)
