@@ -43,13 +43,13 @@ def aggregate_path(transaction_id: str) -> str:
     return f"/v1/aggregates/{quote(transaction_id.partition('/')[0])}"
 
 
-def parse_signal(text: str) -> dict[str, Any]:
-    """Parse a signal that an operator has typed. Raises `InvalidRequestError` unless it is a JSON object."""
+def parse_object(text: str, name: str) -> dict[str, Any]:
+    """Parse an operator's signal or result. Raises `InvalidRequestError` unless it is a JSON object."""
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError) as error:
         raise InvalidRequestError(
-            f'the signal must be a JSON object, such as {{"is_approved": true}}: {error}'
+            f'the {name} must be a JSON object, such as {{"is_approved": true}}: {error}'
         ) from None
 
 

@@ -17,7 +17,9 @@ from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
 
 NAIVE_ABANDONED = "the naive checkout stopped without a decision and will not resume"
 # The start of the saga log's description of an operator's action. The operator's name follows.
-OPERATOR_ACTION = re.compile(r"(resumed|closed|\S+ skipped|\S+ signalled) by ")
+OPERATOR_ACTION = re.compile(
+    r"(resumed|closed|\S+ skipped|\S+ signalled|outside call for .+? (retried|resolved as \S+)) by "
+)
 
 
 class _Progress(NamedTuple):

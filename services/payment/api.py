@@ -153,7 +153,7 @@ async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
     A card that needs the customer's confirmation is rejected with `confirmation-required`.
     """
     request = to_message(ChargeCard, account_id=body.account_id, amount=body.amount, card=body.card_token)
-    charged = await handlers.charge(request, transaction_id=body.transaction_id, key=key)
+    charged = await handlers.charge_directly(request, transaction_id=body.transaction_id, key=key)
     return await get_payment(charged.payment_id)
 
 

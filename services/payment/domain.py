@@ -10,7 +10,9 @@ MERCHANT_ACCOUNT = "merchant"
 AUTHORISATION_VOIDED = "authorisation-voided"
 # The codes of a charge that the customer did not confirm: they declined it, or this service cancelled it first.
 CONFIRMATION_DECLINED, CONFIRMATION_CANCELLED = "confirmation-declined", "confirmation-cancelled"
-VOIDED_CODES = frozenset({AUTHORISATION_VOIDED, CONFIRMATION_CANCELLED})
+# The code of a charge that this service voided, because the provider kept failing and had no record of it.
+CHARGE_BLOCKED = "charge-blocked"
+VOIDED_CODES = frozenset({AUTHORISATION_VOIDED, CONFIRMATION_CANCELLED, CHARGE_BLOCKED})
 
 
 class PaymentStatus(StrEnum):

@@ -44,7 +44,7 @@ class PaymentServicer(PaymentServiceServicer):
     @allow_users(PAYMENTS)
     async def Charge(self, request: pb.ChargeRequest, context: Context) -> pb.ChargeResponse:
         card = pb.ChargeCard(account_id=request.account_id, amount=request.amount, card=request.card_token)
-        return pb.ChargeResponse(charged=await handlers.charge(card, transaction_id=request.transaction_id))
+        return pb.ChargeResponse(charged=await handlers.charge_directly(card, transaction_id=request.transaction_id))
 
     @allow_users(PAYMENTS)
     async def Refund(self, request: pb.RefundRequest, context: Context) -> pb.RefundResponse:

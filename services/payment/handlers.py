@@ -22,7 +22,7 @@ from payment import domain
 from payment.domain import PaymentStatus, derive_payment_id
 from payment.models import Account, Payment, Posting
 from payment.provider import ConfirmationRequiredError
-from payment.service import card_decryptor, provider, service
+from payment.service import card_decryptor, card_encryptor, provider, service
 from shop.actions import CHARGE, CONFIRMATION_URL
 from shop.fields import CARD, CUSTOMER_ID, TEXT
 from shop.money import Money
@@ -102,6 +102,15 @@ async def _request_charge(call: ExternalCall, request: ChargeCard, *, capture: b
     # --8<-- [end:pending]
 
 
+async def charge_directly(request: ChargeCard, *, transaction_id: str | None, key: str | None = None) -> Charged:
+    """Charge a plain card token outside a checkout. The stored request has only the encrypted token."""
+    owner_id = charge.transaction_id_for(key) if transaction_id is None and key is not None else transaction_id
+    card = card_encryptor().encrypt(request.card, owner_id or "")
+    encrypted = ChargeCard(account_id=request.account_id, amount=request.amount, card=card)
+    # Each encryption gives another text, so a retry is recognised by the plain request.
+    return await charge(encrypted, transaction_id=transaction_id, key=key, fingerprint=request)
+
+
 def _describe_charge(call: ExternalCall, request: ChargeCard) -> Charged:
     payment_id = derive_payment_id(call.transaction_id, call.step)
     return Charged(payment_id=payment_id, amount=request.amount, account_id=request.account_id)
@@ -156,6 +165,18 @@ async def record_verdict(tx: Transaction, outcome: Charged | RejectedError) -> N
         is_final = tx.mode is ExecutionMode.IMMEDIATE
         payment = await _set_status(tx, PaymentStatus.CHARGED if is_final else PaymentStatus.AUTHORISED)
         payment.provider_reference = outcome.provider_reference
+        _check_result(payment, outcome)
+
+
+def _check_result(payment: Payment, charged: Charged) -> None:
+    """Refuse a result that an operator has mistyped. A later capture or refund would use it."""
+    expected = payment.payment_id, payment.account_id, payment.amount_minor, payment.currency
+    given = charged.payment_id, charged.account_id, charged.amount.minor_units, charged.amount.currency
+    if given != expected or not charged.provider_reference:
+        raise InvalidRequestError(
+            f"the result needs a provider_reference, the payment_id {payment.payment_id}, and that payment's account_id"
+            " and amount"
+        )
 
 
 @capture.before

@@ -1,7 +1,9 @@
 """The HTTP client of the payment provider, and the table that decides what each of its responses means."""
 
 import math
-from collections.abc import Mapping
+import secrets
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from enum import Enum, auto
 from http.cookiejar import CookieJar, DefaultCookiePolicy
 from urllib.parse import quote
@@ -19,7 +21,7 @@ from dockyard.resilience import (
     ResilientHttpClient,
     retry_after_seconds,
 )
-from payment.domain import AUTHORISATION_VOIDED, CONFIRMATION_CANCELLED, CONFIRMATION_DECLINED
+from payment.domain import AUTHORISATION_VOIDED, CHARGE_BLOCKED, CONFIRMATION_CANCELLED, CONFIRMATION_DECLINED
 from shop.payment.v1.payment_pb2 import Charged
 
 SUCCESS_STATUSES = frozenset({200, 201})
@@ -27,8 +29,8 @@ SUCCESS_STATUSES = frozenset({200, 201})
 CHARGE_VOIDED = "charge-voided"
 # The status of the response to a charge that the customer must confirm.
 CONFIRMATION_STATUS = 202
-# The codes of the response to a request to cancel a charge that the customer has already decided.
-TOO_LATE_CODES = frozenset({"charge-captured", "charge-declined"})
+# A provider may store this status under the idempotency key and replay it, so that no retry learns the outcome.
+REPLAYED_ERROR_STATUS = 500
 CARD_DECLINED, UNKNOWN_CARD, REQUEST_REJECTED = "card-declined", "unknown-card", "provider-rejected"
 PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response-lost"
 
@@ -101,14 +103,24 @@ class _RefundRequest(msgspec.Struct):
     amount_minor: int
 
 
+class _FoundCharge(msgspec.Struct):
+    charge_id: str
+    key: str
+    amount_minor: int
+    currency: str
+    refunded_minor: int
+    status: str
+
+
 class _ProviderResponseBody(msgspec.Struct):
-    """The fields that this service reads from the provider's charge or problem (RFC 9457) response."""
+    """The fields that this service reads from the provider's charge, list of charges or problem (RFC 9457)."""
 
     charge_id: str = ""
     # A word in a charge, and a number in a problem.
     status: str | int = ""
     confirmation_url: str = ""
     confirm_within_seconds: float = math.inf
+    charges: list[_FoundCharge] | None = None
     code: str = ""
     detail: str = ""
 
@@ -126,7 +138,7 @@ class PaymentProvider:
     Idempotency keys are derived from the payment id, so every method can be repeated. A method retries transient
     failures until the current request's deadline. It then raises `UnavailableError` if no attempt had an effect, and
     `InDoubtError` if one may have. A rejection raises `RejectedError`, or `ManualActionRequiredError` after an attempt
-    in doubt.
+    in doubt. After a 500 or such a rejection, a method first looks the charge up by its reference.
 
     Args:
         url: The provider's base URL.
@@ -186,7 +198,31 @@ class PaymentProvider:
             raise RejectedError("the authorisation was already voided", code=AUTHORISATION_VOIDED)
         if _classify(reply) is ProviderFailureKind.DECLINED:
             raise _build_decline(reply)
-        raise _build_error(reply, is_retry=is_retry)
+        error = _build_error(reply, is_retry=is_retry)
+        is_refused = isinstance(error, ManualActionRequiredError)
+        if is_refused or reply.response.status_code == REPLAYED_ERROR_STATUS:
+            return await self._find_outcome(payment, error, may_block=is_refused or is_retry)
+        raise error
+
+    # --8<-- [start:lookup]
+    async def _find_outcome(self, payment: Charged, error: DockyardError, *, may_block: bool) -> str:
+        """Return the reference of a charge in doubt that took effect. Raise `error` if its outcome stays unknown."""
+        found = await self._look_up(payment, error)
+        if not found and may_block:
+            # Finding nothing proves nothing, because the request may still be on its way. A void by its key either
+            # blocks it or comes too late, and the second lookup tells which.
+            with suppress(RejectedError):
+                await self.void(payment)
+            found = await self._look_up(payment, error)
+        match found:
+            case [_FoundCharge(status="captured" | "authorised", charge_id=charge_id)]:
+                return charge_id
+            case [_FoundCharge(status="voided")]:
+                raise RejectedError("the payment provider failed, and the charge was voided", code=CHARGE_BLOCKED)
+            case [_FoundCharge(status="declined")]:
+                raise RejectedError("the customer declined the payment", code=CONFIRMATION_DECLINED)
+        raise error
+        # --8<-- [end:lookup]
 
     async def _is_confirmed(self, payment: Charged, charge_id: str) -> bool:
         """Read whether the customer has confirmed a charge. Raises `RejectedError` if they no longer can."""
@@ -204,25 +240,58 @@ class PaymentProvider:
 
     async def cancel(self, payment: Charged) -> None:
         """Cancel an unconfirmed charge, unless the customer has decided it. Repeat `charge` to learn the outcome."""
-        reply = await self._send(payment, "POST", "/v1/voids", f"{payment.payment_id}/void", _build_void(payment))
-        if not _is_approved(reply) and reply.body.code not in TOO_LATE_CODES:
-            raise _build_error(reply)
+        body = _build_void(payment)
+        await self._update_charge(payment, "void", "/v1/voids", body, lambda charge: charge.status != "unconfirmed")
 
     async def capture(self, payment: Charged) -> None:
-        await self._update_charge(payment, "capture", f"{_charge_path(payment.provider_reference)}/captures", None)
+        path = f"{_charge_path(payment.provider_reference)}/captures"
+        await self._update_charge(payment, "capture", path, None, lambda charge: charge.status == "captured")
 
     async def void(self, payment: Charged) -> None:
         """Void an authorisation by its idempotency key, which works even before the authorisation arrives."""
-        await self._update_charge(payment, "void", "/v1/voids", _build_void(payment))
+        body = _build_void(payment)
+        await self._update_charge(payment, "void", "/v1/voids", body, lambda charge: charge.status == "voided")
 
     async def refund(self, payment: Charged) -> None:
-        body = _RefundRequest(payment.amount.minor_units)
-        await self._update_charge(payment, "refund", f"{_charge_path(payment.provider_reference)}/refunds", body)
+        path, amount = f"{_charge_path(payment.provider_reference)}/refunds", payment.amount.minor_units
+        body = _RefundRequest(amount)
+        await self._update_charge(payment, "refund", path, body, lambda charge: charge.refunded_minor == amount)
 
-    async def _update_charge(self, payment: Charged, operation: str, path: str, body: msgspec.Struct | None) -> None:
-        reply = await self._send(payment, "POST", path, f"{payment.payment_id}/{operation}", body)
-        if not _is_approved(reply):
-            raise _build_error(reply)
+    async def _update_charge(
+        self,
+        payment: Charged,
+        operation: str,
+        path: str,
+        body: msgspec.Struct | None,
+        is_done: Callable[[_FoundCharge], bool],
+    ) -> None:
+        """Change a charge. After an answer that a retry would only repeat, read whether the change has happened."""
+        key = f"{payment.payment_id}/{operation}"
+        reply = await self._send(payment, "POST", path, key, body)
+        if _is_approved(reply):
+            return
+        error, may_be_replay = _build_error(reply), reply.response.status_code == REPLAYED_ERROR_STATUS
+        if not may_be_replay and not isinstance(error, RejectedError | ManualActionRequiredError):
+            raise error
+        if any(map(is_done, await self._look_up(payment, error))):
+            return
+        if not may_be_replay:
+            raise error
+        # The first request may yet take effect. A new key is safe only because the provider captures, voids or refunds
+        # the whole amount at most once. It would not be safe for a partial refund.
+        if not _is_approved(await self._send(payment, "POST", path, f"{key}/{secrets.token_hex(8)}", body)):
+            raise error
+
+    async def _look_up(self, payment: Charged, error: DockyardError) -> list[_FoundCharge]:
+        """Return the payment's charge, if the provider has one, by its reference. Raise `error` if it does not say."""
+        try:
+            reply = await self._send(payment, "GET", self._charges_url.copy_set_param("reference", payment.payment_id))
+        except (UnavailableError, InDoubtError):
+            raise error from None
+        if reply.response.status_code not in SUCCESS_STATUSES or reply.body.charges is None:
+            raise error
+        expected = payment.payment_id, payment.amount.minor_units, payment.amount.currency
+        return [item for item in reply.body.charges if (item.key, item.amount_minor, item.currency) == expected]
 
     async def _send(
         self, payment: Charged, method: str, url: httpx.URL | str, key: str = "", body: msgspec.Struct | None = None

@@ -7,7 +7,7 @@ from pathlib import Path
 from pydantic import Field
 
 from dockyard import Service, ServiceContext, ServiceSettings
-from dockyard.runtime import KEY_PATTERN, EnvelopeDecryptor
+from dockyard.runtime import KEY_PATTERN, EnvelopeDecryptor, EnvelopeEncryptor
 from payment.models import Base
 from payment.provider import BREAKER_CONFIG, PaymentProvider
 from shop.fields import WEBHOOK_SECRET_PATTERN
@@ -75,3 +75,8 @@ async def provider(context: ServiceContext) -> AsyncIterator[PaymentProvider]:
 @service.resource
 def card_decryptor(context: ServiceContext) -> EnvelopeDecryptor:
     return EnvelopeDecryptor(service.settings.card_private_keys.split(","))
+
+
+@service.resource
+def card_encryptor(context: ServiceContext) -> EnvelopeEncryptor:
+    return EnvelopeEncryptor(card_decryptor().public_key, context.clock.monotonic)

@@ -2,6 +2,7 @@
 
 import hmac
 import re
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Annotated, Any
 
@@ -169,15 +170,18 @@ async def require_api_key(sent: Annotated[str | None, Security(API_KEY_HEADER)])
         raise HTTPException(401, "the header X-API-Key is missing or wrong", headers={"WWW-Authenticate": "APIKey"})
 
 
-async def apply_fault() -> None:
-    await provider_fault().apply()
+async def apply_fault(request: Request) -> AsyncIterator[None]:
+    key = request.headers.get("Idempotency-Key", "")
+    await provider_fault().apply(key)
+    yield
+    provider_fault().apply_after(key)
 
 
 router = APIRouter(
     prefix="/v1",
     tags=["payment provider"],
     route_class=StrictJsonRoute,
-    dependencies=[Security(require_api_key), Depends(apply_fault)],
+    dependencies=[Security(require_api_key), Depends(apply_fault, scope="function")],
 )
 
 

@@ -26,9 +26,12 @@ class SimulatedBehaviour(StrEnum):
     CHARGE = "charge"
     CHARGE_SLOWLY = "charge-slowly"
     CHARGE_AND_HANG_UP = "charge-and-hang-up"
+    CHARGE_AND_CRASH = "charge-and-crash"
     ASK_CUSTOMER = "ask-customer"
     DECLINE = "decline"
     FAIL = "fail"
+    CRASH = "crash"
+    FORBID = "forbid"
     HANG_UP = "hang-up"
     RATE_LIMIT = "rate-limit"
 
@@ -174,8 +177,18 @@ def choose_behaviour(token: str, key: str, previous_attempts: int, may_ask_custo
             return _choose_failure(key, previous_attempts) if should_fail else SimulatedBehaviour.CHARGE
         case "tok_rate_limited":
             return SimulatedBehaviour.RATE_LIMIT if should_fail else SimulatedBehaviour.CHARGE
+        case "tok_stored_error" | "tok_forbidden":
+            return _choose_lasting_failure(token, is_first=is_first)
         case _:
             raise InvalidRequestError(f"there is no card {token[:64]!r}", code=UNKNOWN_CARD)
+
+
+def _choose_lasting_failure(token: str, *, is_first: bool) -> SimulatedBehaviour:
+    """Choose the reaction to a card whose first attempt gets 500, and whose later ones get 500 again or 403."""
+    kind, *options = token.split(":")
+    if is_first:
+        return SimulatedBehaviour.CRASH if "uncharged" in options else SimulatedBehaviour.CHARGE_AND_CRASH
+    return SimulatedBehaviour.FORBID if kind == "tok_forbidden" else SimulatedBehaviour.CRASH
 
 
 def _choose_failure(key: str, previous_attempts: int) -> SimulatedBehaviour:

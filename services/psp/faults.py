@@ -1,19 +1,24 @@
 """Faults of the whole simulated provider, which an operator injects through the admin API for a limited time."""
 
 import asyncio
+from collections import deque
 from contextlib import suppress
 from typing import Literal
 
 from fastapi import APIRouter, Depends, Security
 from pydantic import Field
 
-from dockyard import ConflictError, ServiceContext, UnavailableError
+from dockyard import ConflictError, DockyardError, ServiceContext, UnavailableError
 from dockyard.auth import OPERATOR, authenticate
 from dockyard.errors import PermissionDeniedError, RequestInProgressError
 from dockyard.http import RequestBody, StrictJsonRoute
 from psp.service import service
 
 FAULT_SECONDS_MAX = 60
+FAILED_KEYS_MAX = 10_000
+INTERNAL_ERROR = "simulated internal error"
+
+FaultError = Literal["none", "unavailable", "request-in-progress", "forbidden", "stored-error", "stored-error-after"]
 
 
 class FaultIn(RequestBody):
@@ -21,8 +26,11 @@ class FaultIn(RequestBody):
 
     seconds: float = Field(gt=0, le=FAULT_SECONDS_MAX, description="When the fault expires.", examples=[10])
     delay_seconds: float = Field(default=0, ge=0, le=FAULT_SECONDS_MAX, description="How long each request waits.")
-    error: Literal["none", "unavailable", "request-in-progress"] = Field(
-        default="none", description="The error after the delay: 503 `unavailable`, or 409 `request-in-progress`."
+    error: FaultError = Field(
+        default="none",
+        description="The error after the delay: 503 `unavailable`, 409 `request-in-progress` or 403 `forbidden`. The"
+        " other two answer a request that has an Idempotency-Key with 500, before or after it takes effect, and replay"
+        " that for the key even when the fault has ended.",
     )
 
 
@@ -34,6 +42,7 @@ class ProviderFault:
         self._fault: FaultIn | None = None
         self._expires_at = 0.0
         self._ended = asyncio.Event()
+        self._failed_keys: deque[str] = deque(maxlen=FAILED_KEYS_MAX)
 
     @property
     def remaining_seconds(self) -> float:
@@ -50,8 +59,10 @@ class ProviderFault:
         self._expires_at = 0.0
         self._ended.set()
 
-    async def apply(self) -> None:
-        """Delay or fail a request. If the fault ends during the delay, the request continues normally."""
+    async def apply(self, key: str) -> None:
+        """Delay or fail a request with an optional idempotency key. If the fault ends meanwhile, it continues."""
+        if key in self._failed_keys:
+            raise DockyardError(INTERNAL_ERROR)
         fault, ended = self._fault, self._ended
         if fault is None or not self.remaining_seconds:
             return
@@ -63,6 +74,20 @@ class ProviderFault:
             raise UnavailableError("simulated outage; retry")
         if fault.error == "request-in-progress":
             raise RequestInProgressError("simulated request in progress; retry")
+        if fault.error == "forbidden":
+            raise PermissionDeniedError("simulated refusal")
+        if fault.error == "stored-error":
+            self._store_error(key)
+
+    def apply_after(self, key: str) -> None:
+        """Fail a request that has taken effect, if the fault says so."""
+        if self._fault is not None and self._fault.error == "stored-error-after" and self.remaining_seconds:
+            self._store_error(key)
+
+    def _store_error(self, key: str) -> None:
+        if key:
+            self._failed_keys.append(key)
+            raise DockyardError(INTERNAL_ERROR)
 
 
 provider_fault = service.resource(ProviderFault)
@@ -83,7 +108,7 @@ router = APIRouter(
 
 @router.put("", status_code=204)
 async def start_fault(fault: FaultIn) -> None:
-    """Make the provider slow or unavailable until the fault expires. Returns 409 while another fault lasts."""
+    """Make the provider slow or failing until the fault expires. Returns 409 while another fault lasts."""
     provider_fault().start(fault)
 
 

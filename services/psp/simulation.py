@@ -6,9 +6,10 @@ from collections import OrderedDict
 from opentelemetry import trace
 
 from dockyard import ServiceContext
-from dockyard.errors import OverloadedError, UnavailableError
+from dockyard.errors import DockyardError, OverloadedError, PermissionDeniedError, UnavailableError
 from psp.confirmations import ConfirmationRequest, request_confirmation
 from psp.domain import Charge, ChargeRequest, SimulatedBehaviour, choose_behaviour
+from psp.faults import INTERNAL_ERROR
 from psp.service import service
 from psp.storage import charge_batcher
 
@@ -39,6 +40,8 @@ async def charge(request: ChargeRequest) -> Charge | ConfirmationRequest | None:
         CardDeclinedError: If the test card is one that is declined.
         UnavailableError: To simulate a temporary failure.
         OverloadedError: To simulate a rate limit.
+        PermissionDeniedError: To simulate a refusal.
+        DockyardError: To simulate an internal error. The card may still have been charged.
     """
     previous_attempts = _record_attempt(request.key) if request.card_token != "tok_ok" else 0
     behaviour = choose_behaviour(request.card_token, request.key, previous_attempts, request.may_ask_customer)
@@ -54,6 +57,13 @@ async def charge(request: ChargeRequest) -> Charge | ConfirmationRequest | None:
             charge = await charge_batcher().submit(request)
             log.info("psp charged the card and is dropping the response", extra={"charge_id": charge.charge_id})
             return None
+        case SimulatedBehaviour.CHARGE_AND_CRASH:
+            await charge_batcher().submit(request)
+            raise DockyardError(INTERNAL_ERROR)
+        case SimulatedBehaviour.CRASH:
+            raise DockyardError(INTERNAL_ERROR)
+        case SimulatedBehaviour.FORBID:
+            raise PermissionDeniedError("simulated refusal")
         case SimulatedBehaviour.ASK_CUSTOMER:
             return await request_confirmation(request)
         case SimulatedBehaviour.HANG_UP:

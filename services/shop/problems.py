@@ -67,6 +67,9 @@ document_error(
     RejectedError,
 )
 document_error("charge-authorised", "The charge is authorised but has not been captured or voided.", RejectedError)
+document_error(
+    "charge-blocked", "The payment provider failed, so the charge was voided. Nothing was charged.", RejectedError
+)
 document_error("charge-captured", "The charge was captured. It can be refunded but not voided.", RejectedError)
 document_error("charge-declined", "The customer declined the charge, so there is nothing to void.", RejectedError)
 document_error("charge-unconfirmed", "The charge still waits for the customer's confirmation.", RejectedError)

@@ -3,13 +3,15 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest_asyncio
 
-from dockyard import ServiceSettings, Transaction
+from dockyard import Service, ServiceSettings, Transaction
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
@@ -41,7 +43,14 @@ async def loans(settings: ServiceSettings) -> AsyncIterator[Loans]:
 
 @pytest_asyncio.fixture
 async def browser(loans: Loans, tmp_path: Path) -> AsyncIterator[httpx.AsyncClient]:
-    async with serve_http(loans.service.admin_app) as admin, asyncio.TaskGroup() as group:
+    async with open_browser(loans.service, tmp_path) as http:
+        yield http
+
+
+@asynccontextmanager
+async def open_browser(service: Service[Any], tmp_path: Path) -> AsyncIterator[httpx.AsyncClient]:
+    """Yield an operator's client for a console that knows `service` by the name order."""
+    async with serve_http(service.admin_app) as admin, asyncio.TaskGroup() as group:
         urls = {"order": [str(admin.base_url)]}
         options = ConsoleSettings(admin_urls=urls, auth_development_key=ISSUER.public_key)
         async with (

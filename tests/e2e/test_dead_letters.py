@@ -53,5 +53,9 @@ def test_an_unknown_message_or_service_gives_a_clear_error(platform: LocalPlatfo
     missing = dockyard(platform, "dead-letters", "retry", "order", "99", *AUDIT_OPTIONS)
     error = json.loads(missing.stderr)["error"]
     assert (missing.returncode, error["code"], error["detail"]) == (1, "not-found", "no dead letter has the id 99")
+    missing = dockyard(
+        platform, "dead-letters", "resolve", "payment", "99", "--no-effect", *AUDIT_OPTIONS, "--evidence", "-"
+    )
+    assert json.loads(missing.stderr)["error"]["detail"] == "no failing outside call has the id 99"
     unknown = dockyard(platform, "dead-letters", "retry", "billing", "99", *AUDIT_OPTIONS)
     assert (unknown.returncode, "unknown service billing" in unknown.stderr) == (2, True)

@@ -30,12 +30,9 @@ CARD, STREET, PUBLISHED_STREET = (f"{prefix}{secrets.token_hex(8)}" for prefix i
 MARKERS = (CARD, STREET, PUBLISHED_STREET)
 NAIVE_ATTEMPTS = 5
 ENCRYPTED_TOKEN = re.compile(r"\d~[0-9a-f]{8}~")
+ENCRYPTED_TOKEN_IN_HEX = "317e(3[0-9]|6[1-6]){8}7e"
 ACCESS_TOKEN = re.compile(r"eyJ[\w-]+\.eyJ[\w-]+\.")
 
-# The locations that may hold a plaintext card token, and why.
-ALLOWED_CARD_LOCATIONS = {
-    "payment.external_calls": "a charge requested directly from the payment API, until the provider has responded",
-}
 # The locations that may hold a street address in every coordination mode, and why.
 ALLOWED_STREET_LOCATIONS = {
     "order.events": "the record of the order",
@@ -53,6 +50,10 @@ ALLOWED_PUBLISHED_STREET_LOCATIONS = ALLOWED_STREET_LOCATIONS | {
     "redis": "carries the events",
     **{f"{service}.deferred_messages": "received but not yet applied" for service in SERVICE_NAMES if service != "psp"},
 }
+
+# The outbox is purged in the background, once every consumer has read an event.
+SELECT_LASTING_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' AND tablename NOT LIKE 'outbox%'"
+SELECT_ENCRYPTED_TOKENS = "SELECT '{table}' FROM {table} AS item WHERE item::text ~ $1 OR item::text ~ $2"
 
 # The tables have no index, which would make concurrent writers wait for each other.
 MARKER_TRIGGERS_DDL = (
@@ -156,6 +157,13 @@ def place_orders(shop: PlatformClient, coordination: str) -> Iterator[str]:
             assert cancelled.json()["status"] == "cancelled", cancelled.text
 
 
+def find_encrypted_tokens(databases: SyncDatabaseClient, service: str) -> list[str]:
+    """Return the tables of a service that hold an encrypted card token."""
+    tables = databases.rows(service, SELECT_LASTING_TABLES)
+    query = " UNION ".join(SELECT_ENCRYPTED_TOKENS.format(table=table) for (table,) in tables)
+    return [table for (table,) in databases.rows(service, query, ENCRYPTED_TOKEN.pattern, ENCRYPTED_TOKEN_IN_HEX)]
+
+
 def test_card_tokens_and_addresses_appear_only_where_allowed(
     platform: LocalPlatform, spans: LocalTraceCollector, server_directory: Path
 ) -> None:
@@ -193,11 +201,12 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     }
     locations |= {("redis", marker) for marker in captured}
     found = {marker: {location for location, seen_marker in locations if seen_marker == marker} for marker in MARKERS}
-    assert found[CARD] == set(ALLOWED_CARD_LOCATIONS)
+    assert found[CARD] == set()
     assert found[STREET] == set(ALLOWED_STREET_LOCATIONS)
     assert "redis" in found[PUBLISHED_STREET] and found[PUBLISHED_STREET] <= set(ALLOWED_PUBLISHED_STREET_LOCATIONS)
     leftover = databases.rows("payment", "SELECT transaction_id FROM external_calls")
     leftover += databases.rows("order", "SELECT saga_id FROM sagas WHERE input ? 'card'")
+    leftover += [(service, table) for service in SERVICE_NAMES for table in find_encrypted_tokens(databases, service)]
     databases.close()
     assert leftover == [], "a finished order must not retain a card token, even an encrypted one"
 
@@ -205,6 +214,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     texts = {log.name: log.read_text(errors="replace") for log in logs} | {"spans": str([*spans.requests.search(b"")])}
     assert all(f"{name}.log" in texts and f'string_value: "{name}"' in texts["spans"] for name in SERVICE_NAMES)
     assert [name for name, text in texts.items() if any(marker in text for marker in MARKERS)] == []
+    assert [name for name, text in texts.items() if ENCRYPTED_TOKEN.search(text)] == []
     credentials = [
         *psp_headers(platform).values(),
         *(value.removeprefix("Bearer ") for name in PARTICIPANTS for _, value in platform.peer_metadata("order", name)),

@@ -6,6 +6,7 @@ from sqlalchemy import text
 
 from dockyard.audit.databases import Databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
+from dockyard.participant.external.call_table import IS_ACTIVE
 
 # A saga that has logged nothing for this long is stuck, for example because it keeps retrying one step.
 SAGA_IDLE_SECONDS_MAX = 600
@@ -18,7 +19,7 @@ COUNT_SAGAS = text("SELECT count(*) FROM sagas")
 # A waiting saga is settled until it should have woken up.
 SELECT_UNFINISHED_SAGAS = text(
     """
-    SELECT saga_id, status, parked_reason,
+    SELECT saga_id, status, parked_reason, should_resume,
            extract(epoch FROM now() - CASE status WHEN 'waiting' THEN wake_at ELSE greatest(updated_at, log.at) END)
            AS idle_seconds
       FROM sagas, LATERAL (SELECT max(at) AS at FROM saga_log WHERE saga_log.saga_id = sagas.saga_id) AS log
@@ -38,7 +39,7 @@ SELECT_HOLDS = text(
       FROM holds WHERE mode = 'reserve'
     """
 )
-COUNT_EXTERNAL_CALLS = text("SELECT count(*) FROM external_calls WHERE poll_at IS NULL OR poll_at <= now()")
+COUNT_EXTERNAL_CALLS = text(f"SELECT count(*) FROM external_calls WHERE {IS_ACTIVE}")  # noqa: S608
 COUNT_WAKES = text("SELECT count(*) FROM coordinator_wakes")
 SELECT_PREPARED = text(
     """
@@ -69,6 +70,7 @@ SELECT_DEAD_LETTERS = text(
     SELECT consumer_group, subject, count(*) AS blocked, (array_agg(error ORDER BY message_id))[1] AS error
       FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
     UNION ALL SELECT 'timers', key, 1, command || ': ' || error FROM durable_timers WHERE parked
+    UNION ALL SELECT 'external calls', transaction_id, 1, step || ': ' || error FROM external_calls WHERE parked
     """
 )
 SELECT_FORCED_ACTIONS = text(
@@ -83,6 +85,7 @@ async def sagas_finish(db: Databases) -> AsyncIterator[Finding]:
         for saga in await session.execute(SELECT_UNFINISHED_SAGAS):
             if saga.status == "parked":
                 yield AuditWarning("parked", (saga.saga_id,), f"{service}: {saga.parked_reason}")
+                yield InFlight(f"sagas in {service}", int(saga.should_resume))
             elif saga.idle_seconds > SAGA_IDLE_SECONDS_MAX:
                 yield Violation(saga.saga_id, f"{saga.status} in {service}, idle for {saga.idle_seconds:.0f} s")
             else:
@@ -132,7 +135,7 @@ async def prepared_transactions_are_resolved(db: Databases) -> AsyncIterator[Fin
 
 @invariant
 async def external_calls_finish(db: Databases) -> AsyncIterator[Finding]:
-    """Wait until every call to an external system has a recorded result, or is pending until its next poll."""
+    """Wait until every call to an external system has a result, is parked, or is pending until its next poll."""
     for service, session in db.items():
         yield InFlight(f"external calls in {service}", await session.scalar(COUNT_EXTERNAL_CALLS))
         yield InFlight(f"results of pending actions in {service}", await session.scalar(COUNT_WAKES))

@@ -147,6 +147,10 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
     "conflict": ProblemType("The resource's current state does not allow this operation.", RELOAD_STATE),
     "rejected": ProblemType("The request violates a business rule.", DO_NOT_RETRY),
     "request-in-progress": ProblemType("The same request is still being processed.", RETRY_SAME_KEY, CHECK_OUTCOME),
+    "call-had-no-effect": ProblemType(
+        "An operator found that the call to an outside system had no effect.", DO_NOT_RETRY
+    ),
+    "call-in-flight": ProblemType("An attempt of the call to an outside system has not ended yet.", RELOAD_STATE),
     "hold-expired": ProblemType("A hold expired before the transaction was decided, which aborted it.", DO_NOT_RETRY),
     "hold-not-found": ProblemType("There is no hold or prepared transaction to confirm for this key.", DO_NOT_RETRY),
     "transaction-expired": ProblemType(
@@ -208,6 +212,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "history-unreadable": ProblemType(
         "This replica cannot read the history of the aggregate or saga. A newer version may have written it.", RETRY
     ),
+    "call-parked": ProblemType("A call to an outside system keeps failing, and waits for an operator.", CHECK_OUTCOME),
     "in-doubt": ProblemType("It is not yet known whether the request took effect.", CHECK_OUTCOME),
     "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),
     "pending": ProblemType("An outside system has accepted the request, and decides later.", CHECK_OUTCOME),

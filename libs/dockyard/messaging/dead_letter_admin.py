@@ -1,13 +1,16 @@
 """Admin operations on the dead letter queue: list messages, and retry or skip dead letters.
 
-Every action is recorded with its operator, its justification and a copy of the message. See docs/patterns.md.
+Every action is recorded with its operator, its justification and the description of the message. The payload is left
+out, because the log is never purged and a payload may hold a secret. See docs/patterns.md.
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from typing import Any
 
 from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
 
+from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import NotFoundError
 from dockyard.messaging.dead_letter_types import (
@@ -26,6 +29,15 @@ _TIMER_AS_MESSAGE = """
     timer_id AS message_id, 'timers' AS consumer_group, key AS subject, command AS type, '' AS event_id,
     parked, error, failures, due_at AS deferred_at
 """
+# So is a call to an outside system, in the group "external calls". A command that fails to cancel a pending action is
+# shown as that action, because an operator resolves it by stating the action's outcome.
+_CALL_AS_MESSAGE = """
+    call_id AS message_id, 'external calls' AS consumer_group, transaction_id AS subject,
+    step || ' ' || (SELECT coalesce(max(kind), calls.operation) FROM external_calls
+                     WHERE (transaction_id, step) = (calls.transaction_id, calls.step)) AS type,
+    '' AS event_id, parked, error, failures, created_at AS deferred_at
+"""
+FORGET_CALL_FAILURES = "parked = false, error = '', failures = 0, own_failures = 0, failing_since = NULL"
 SELECT_PAGE = text(
     f"""
     SELECT message_id::text, consumer_group, subject, type, event_id,
@@ -33,7 +45,8 @@ SELECT_PAGE = text(
            error, failures, deferred_at, extract(epoch FROM now() - deferred_at)::float8
       FROM (SELECT message_id, consumer_group, subject, type, event_id, parked, error, failures, deferred_at
               FROM deferred_messages
-            UNION ALL SELECT {_TIMER_AS_MESSAGE} FROM durable_timers WHERE due_at <= now() AND error <> '') AS failed
+            UNION ALL SELECT {_TIMER_AS_MESSAGE} FROM durable_timers WHERE due_at <= now() AND error <> ''
+            UNION ALL SELECT {_CALL_AS_MESSAGE} FROM external_calls AS calls WHERE error <> '') AS failed
      WHERE message_id > :after AND parked = ANY(:parked) ORDER BY failed.message_id LIMIT :limit
     """  # noqa: S608  (a constant)
 ).bindparams(bindparam("after", type_=BigInteger), bindparam("limit", type_=Integer))
@@ -41,8 +54,7 @@ SELECT_PAGE = text(
 # Only the first message of a subject can be a dead letter. Later messages stay queued behind it, in order.
 _RECORD_ACTION = """
     INSERT INTO message_actions (action_type, operator, justification, evidence, message, data)
-    SELECT :action_type, :operator, :justification, :evidence, message - 'data', data
-      FROM (SELECT to_jsonb(done) AS message, data FROM done UNION ALL SELECT to_jsonb(timer), data FROM timer) AS acted
+    SELECT :action_type, :operator, :justification, :evidence, message - 'data', '' FROM acted
     RETURNING action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
               message->>'type', operator, justification, evidence, at
 """
@@ -52,15 +64,29 @@ RETRY = text(
         UPDATE deferred_messages SET parked = false, failures = 0 WHERE message_id = :message_id AND parked RETURNING *
     ), timer AS (
         UPDATE durable_timers SET parked = false, failures = 0, due_at = now(), retry_at = NULL
-         WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}, data)
+         WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}
+    ), call AS (
+        UPDATE external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES}
+         WHERE call_id = :message_id AND parked RETURNING {_CALL_AS_MESSAGE}, step, operation
+    ), acted (message) AS (
+        SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer
+        UNION ALL SELECT to_jsonb(call) FROM call)
     {_RECORD_ACTION}
     """  # noqa: S608  (a constant)
 ).bindparams(_ROW_ID, *_AUDIT_PARAMS)
 SKIP = text(
     f"""
     WITH done AS (DELETE FROM deferred_messages WHERE message_id = :message_id AND parked RETURNING *),
-         timer AS (DELETE FROM durable_timers WHERE timer_id = :message_id AND parked
-                   RETURNING {_TIMER_AS_MESSAGE}, data)
+         timer AS (DELETE FROM durable_timers WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}),
+         acted (message) AS (SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer)
+    {_RECORD_ACTION}
+    """  # noqa: S608  (a constant)
+).bindparams(_ROW_ID, *_AUDIT_PARAMS)
+RECORD_CALL_ACTION = text(
+    f"""
+    WITH call AS (SELECT {_CALL_AS_MESSAGE}, step, operation FROM external_calls AS calls
+                   WHERE call_id = :message_id AND error <> ''),
+         acted (message) AS (SELECT to_jsonb(call) FROM call)
     {_RECORD_ACTION}
     """  # noqa: S608  (a constant)
 ).bindparams(_ROW_ID, *_AUDIT_PARAMS)
@@ -75,7 +101,7 @@ ID_MAX = 2**63 - 1
 
 
 class DeadLetterAdmin:
-    """The operator's actions on one service's failed messages and timers (list, retry, skip)."""
+    """The operator's actions on one service's failed messages, timers and outside calls (list, retry, skip)."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -110,18 +136,27 @@ class DeadLetterAdmin:
     async def _apply_action(
         self, statement: TextClause, action_type: str, message_id: str, audit: OperatorAuditInfo
     ) -> DeadLetterAuditEntry:
-        params = {
-            "message_id": int(message_id),
-            "action_type": action_type,
-            "operator": audit.operator,
-            "justification": audit.justification,
-            "evidence": audit.evidence,
-        }
-        rows = await self._fetch_rows(statement, params)
-        if not rows:
-            raise NotFoundError(f"no dead letter has the id {message_id}")
-        return DeadLetterAuditEntry(*rows[0])
+        async with self._database.read() as connection:
+            return await _record_action(connection, statement, action_type, int(message_id), audit)
 
     async def _fetch_rows(self, statement: TextClause, params: Mapping[str, object]) -> Sequence[Any]:
         async with self._database.read() as connection:
             return await connection.execute(statement, params)
+
+
+async def record_call_action(
+    connection: Connection, call_id: int, action_type: str, audit: OperatorAuditInfo
+) -> DeadLetterAuditEntry:
+    """Log an operator's action on a failing outside call. Raises `NotFoundError` if it no longer fails."""
+    return await _record_action(connection, RECORD_CALL_ACTION, action_type, call_id, audit)
+
+
+async def _record_action(
+    connection: Connection, statement: TextClause, action_type: str, message_id: int, audit: OperatorAuditInfo
+) -> DeadLetterAuditEntry:
+    params = {"message_id": message_id, "action_type": action_type, **asdict(audit)}
+    rows = await connection.execute(statement, params)
+    if not rows:
+        remedy = "; an outside call cannot be skipped, but can be resolved" if statement is SKIP else ""
+        raise NotFoundError(f"no dead letter has the id {message_id}{remedy}")
+    return DeadLetterAuditEntry(*rows[0])

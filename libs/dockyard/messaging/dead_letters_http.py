@@ -79,10 +79,10 @@ class DeferredMessageOut(ResponseBody):
 
 
 class DeadLetterAuditEntryOut(ResponseBody):
-    """A response body with the audit log entry for an operator's retry or skip of a dead letter."""
+    """A response body with the audit log entry for an operator's action on a dead letter."""
 
     action_id: str
-    action_type: Literal["retry", "skip"]
+    action_type: Literal["retry", "skip", "took-effect", "no-effect"]
     message_id: str
     consumer_group: str
     subject: str
@@ -123,7 +123,10 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
         page_size: PageSize = PAGE_SIZE,
         page_token: PageToken = "",
     ) -> DeferredMessagePageOut:
-        """List the broker messages that the service has received but not yet applied, oldest first."""
+        """List the broker messages that the service has received but not yet applied, oldest first.
+
+        Failing timers and calls to outside systems are included, in the groups `timers` and `external calls`.
+        """
         items = await get_admin().list_messages(
             validate_state(state),
             page_size,
@@ -138,7 +141,7 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
     async def list_message_actions(
         page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
     ) -> DeadLetterAuditPageOut:
-        """List the operators' retries and skips of dead letters, newest first."""
+        """List the operators' actions on dead letters, newest first."""
         items = await get_admin().list_actions(
             page_size, decode_page_token(page_token, "message-actions", is_key=MESSAGE_ID.is_valid)
         )
@@ -157,7 +160,7 @@ def dead_letter_router(get_admin: Callable[[], DeadLetterAdmin]) -> APIRouter:
 
     @routes.post("/{message_id}/skip", dependencies=OPERATORS)
     async def skip_message(message_id: MessageId, body: SkipDeadLetterIn) -> DeadLetterAuditEntryOut:
-        """Discard a dead letter without applying it. The audit log keeps the message and the evidence."""
+        """Discard a dead letter without applying it. The audit log keeps its description and the evidence."""
         return DeadLetterAuditEntryOut.model_validate(
             await get_admin().skip(
                 message_id, OperatorAuditInfo(current_caller().subject, body.justification, body.evidence)

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import Context as Variables
 from contextvars import copy_context
-from dataclasses import dataclass, field
+from dataclasses import InitVar, dataclass, field
 from typing import Any, TypeVar
 
 from opentelemetry.context import Context, get_current
@@ -49,6 +49,7 @@ class ActionCommand:
         variables: The caller's context variables, of which the handler gets a copy.
         is_saga_step: True if a retry gets the first attempt's result even if its request differs.
         client_key: The client's idempotency key, if the service's own API runs the action.
+        fingerprint: The content that must be equal in a retry. Defaults to the request.
         claim_request: The idempotency key and the fingerprint of the request.
 
     Raises:
@@ -68,16 +69,18 @@ class ActionCommand:
     variables: Variables = field(default_factory=copy_context, repr=False)
     is_saga_step: bool = False
     client_key: str | None = field(default=None, repr=False)
+    fingerprint: InitVar[object] = None
     claim_request: BarrierClaimRequest = field(init=False, repr=False)
 
-    def __post_init__(self) -> None:
+    def __post_init__(self, fingerprint: object) -> None:
         self.step = self.step or self.action.name
         if self.operation is Operation.DO:
             self.action.request_codec.check_type(self.request)
-        fingerprint = fingerprint_of(self.request, self.action.name.encode() + b"\0", self.action.request_codec.type)
+        content = self.request if fingerprint is None else fingerprint
+        digests = fingerprint_of(content, self.action.name.encode() + b"\0", self.action.request_codec.type)
         self.claim_request = BarrierClaimRequest(
             check_key(BarrierKey(self.transaction_id, self.step, self.operation)),
-            with_http_digest(fingerprint, self.client_key, self.action.name),
+            with_http_digest(digests, self.client_key, self.action.name),
             mode=self.mode,
             action=self.action.name,
             coordinator=self.coordinator,

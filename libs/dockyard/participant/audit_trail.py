@@ -39,6 +39,19 @@ SELECT_PENDING = text(
     "SELECT step, pending_since, pending_message FROM external_calls"
     " WHERE transaction_id = :transaction_id AND pending_since IS NOT NULL"
 )
+# The calls to outside systems that are parked, and what operators have done about such calls.
+SELECT_REPAIRS = text(
+    """
+    SELECT failed_at, step, operation, 'parked', error, failures FROM external_calls
+     WHERE transaction_id = :transaction_id AND parked
+    UNION ALL
+    SELECT at, message->>'step', message->>'operation',
+           CASE action_type WHEN 'retry' THEN 'retried' ELSE 'resolved as ' || action_type END || ' by ' || operator,
+           justification, 0
+      FROM message_actions WHERE message->>'subject' = :transaction_id AND message->>'consumer_group' = 'external calls'
+     LIMIT 100
+    """
+)
 # The rows of a prepared transaction are invisible until it commits, but its hold and `pg_prepared_xacts` show it. An
 # external action is omitted, because its idempotency record commits before the prepare.
 SELECT_PREPARED_STEPS = text(
@@ -350,13 +363,21 @@ async def read_trail(
             records[Operation(operation)] = _CommandRecord(ExecutionMode(mode), claimed_at, result)
     steps = by_step.values()
     has_action = any(Operation.DO in item.records for item in steps)
+    events = [event for item in steps for event in item.to_events()]
+    if any(item.action.is_external for item in steps):
+        events += [_to_repair_event(*row) for row in await connection.execute(SELECT_REPAIRS, values)]
     return AuditTrail(
         transaction_id=transaction_id,
-        events=sorted((event for item in steps for event in item.to_events()), key=lambda event: event.at),
+        events=sorted(events, key=lambda event: event.at),
         holds=[hold for item in steps if (hold := item.to_hold_interval())],
         active_effects=[effect for item in steps if (effect := item.to_active_effect())],
         purged=not has_action and bool(await connection.scalar(SELECT_MAY_BE_PURGED, values)),
     )
+
+
+def _to_repair_event(at: datetime, step: str, operation: str, what: str, detail: str, attempt: int) -> TrailEvent:
+    noun = OPERATION_NOUNS[Operation(operation)].format(step)
+    return TrailEvent(at, f"outside call for {noun} {what}", step, detail, Operation(operation), attempt=attempt)
 
 
 def trail_to_proto(trail: AuditTrail) -> participant_pb2.Trail:

@@ -66,7 +66,12 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         self._finder: Finder[ResultT] | None = None
 
     async def __call__(
-        self, request: RequestT, *, transaction_id: str | None = None, key: str | None = None
+        self,
+        request: RequestT,
+        *,
+        transaction_id: str | None = None,
+        key: str | None = None,
+        fingerprint: object = None,
     ) -> ResultT:
         """Perform the action at most once per transaction, for example from the service's own REST endpoint.
 
@@ -75,6 +80,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             transaction_id: The id by which the action can be undone. Defaults to `transaction_id_for(key)`.
             key: The client's idempotency key. Without `transaction_id`, it is remembered for
                 `TRANSACTION_HISTORY_RETENTION_DAYS`, or forever if the action has a compensation and no `find` hook.
+            fingerprint: The content that must be equal in a retry. Defaults to the request. Pass it if the request has
+                parts that differ between retries, such as an encrypted value.
 
         Raises:
             RejectedError: If the handler rejected the request, now or earlier, or the action was undone first.
@@ -85,11 +92,15 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             ValueError: If neither `transaction_id` nor `key` is given.
         """
         if transaction_id is not None:
-            command = ActionCommand(self.action, transaction_id, Operation.DO, request, client_key=key)
+            command = ActionCommand(
+                self.action, transaction_id, Operation.DO, request, client_key=key, fingerprint=fingerprint
+            )
             return cast(ResultT, await self._execute_local(command, key))
         if key is None:
             raise ValueError(f"pass transaction_id or key, so that a retry of {self.action.name} can be recognised")
-        command = ActionCommand(self.action, self.transaction_id_for(key), Operation.DO, request, client_key=key)
+        command = ActionCommand(
+            self.action, self.transaction_id_for(key), Operation.DO, request, client_key=key, fingerprint=fingerprint
+        )
         return cast(ResultT, await self._execute_local(command, None))
 
     async def undo(self, transaction_id: str, *, key: str | None = None) -> ResultT | None:

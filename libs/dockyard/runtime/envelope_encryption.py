@@ -77,10 +77,15 @@ class EnvelopeEncryptor:
 
 
 class EnvelopeDecryptor:
-    """A decryptor of strings that were encrypted for any of several private keys, which allows key rotation."""
+    """A decryptor of strings that were encrypted for any of several private keys, which allows key rotation.
+
+    Attributes:
+        public_key: The public key of the first private key, with which the recipient can encrypt for itself.
+    """
 
     def __init__(self, private_keys: Sequence[str]) -> None:
         keys = [X25519PrivateKey.from_private_bytes(_b64decode(key)) for key in private_keys]
+        self.public_key = _b64encode(keys[0].public_key().public_bytes_raw())
         self._keys = {_key_id(key.public_key()): key for key in keys}
         self._cipher = lru_cache(DATA_KEY_CACHE_SIZE)(self._unwrap_data_key)
 

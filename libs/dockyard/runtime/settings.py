@@ -390,6 +390,12 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     recovery_interval_seconds: float = Field(
         default=5.0, gt=0, le=600, description="Interval between checks for unfinished calls to external systems."
     )
+    call_park_after_seconds: float = Field(
+        default=300.0,
+        ge=0,
+        le=86_400,
+        description="How long a call to an external system may fail before it is parked. An outage may last a day.",
+    )
     hold_resolve_interval_seconds: float = Field(
         default=1,
         gt=0,

@@ -20,6 +20,7 @@ from dockyard.runtime.ids import is_sortable_id, min_id_at
 from dockyard.saga.admin.types import TransactionQuery, TransactionSource, TransactionStatus
 from dockyard.saga.definition import Decision
 from dockyard.saga.log import ENDED
+from dockyard.saga.resumption import request_resumption
 from dockyard.saga.run import Failure
 from dockyard.saga.runtime import CoordinatorRuntime
 from dockyard.telemetry.logs import get_logger
@@ -102,9 +103,10 @@ class OutcomeService:
         return sorted(key for key in retained if key <= upto)[:TRANSACTIONS_MAX]
 
     async def wake(self, transaction_ids: Sequence[str]) -> None:
-        """Make the transactions' sagas repeat their pending steps."""
+        """Make the transactions' sagas repeat their pending steps, and resume those that are parked."""
         async with self._context.unit() as unit:
             saga_ids = (await unit.connection.execute(SELECT_SAGAS, {"ids": list(transaction_ids)})).column()
+            await request_resumption(unit.connection, saga_ids)
             await self._runtime.wake(Transaction(unit), saga_ids)
 
     async def _load_outcomes(self, transaction_ids: Sequence[str]) -> dict[str, TransactionOutcome]:

@@ -31,6 +31,7 @@ from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
 from dockyard.saga.log import ENDED, PARKED, RUNNING, WAITING, SagaInstance, StoredSaga
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from dockyard.saga.remote_participant import create_remote_participant
+from dockyard.saga.resumption import resume_periodically
 from dockyard.saga.retention import saga_purge
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.state_machine import COMPENSATED, SagaState, fold
@@ -159,6 +160,7 @@ class CoordinatorRuntime:
         context.add_task(BacklogMonitor(database, [SAGA_BACKLOG, WAITING_SAGA_BACKLOG], clock).run)
         context.add_task(stall_monitor.run)
         context.add_task(self._report_stranded_sagas)
+        context.add_task(partial(resume_periodically, context, self.executor, self.declared.runnable_keys))
         context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
         context.on_drain(self.executor.drain)
         for participant in self.participants.values():

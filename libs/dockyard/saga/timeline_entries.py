@@ -97,7 +97,7 @@ def _outcomes_of(trails: Trails) -> dict[_Command, TrailOutcome]:
         for service, trail in trails.items()
         if isinstance(trail, AuditTrail)
         for event in trail.events
-        if not event.attempt
+        if event.outcome is not TrailOutcome.PENDING
     }
 
 

@@ -50,6 +50,7 @@ from dockyard.participant.action_handler import ActionHandler, RequestHandler
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import CommandHandler, is_request_recorded
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
+from dockyard.participant.external.resolution import resolution_router
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router
@@ -164,6 +165,7 @@ class Service(Generic[S]):
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
         self.admin_app.include_router(dead_letter_router(lambda: DeadLetterAdmin(self.context.database)))
+        self.admin_app.include_router(resolution_router(lambda: self.context))
         self.admin_app.include_router(timer_router(lambda: self.context.database))
         self.resource(self._reset_load_protection)
         declare_failpoints(*commit_failpoints(name))
@@ -266,8 +268,8 @@ class Service(Generic[S]):
     ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
         """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
 
-        The function runs outside any database transaction, and is repeated until it returns or raises `RejectedError`.
-        See `dockyard.participant.ExternalActionHandler` for an example and the guarantees.
+        The function runs outside any database transaction, and is repeated until it returns, raises `RejectedError` or
+        is parked. See `dockyard.participant.ExternalActionHandler` for an example and the guarantees.
 
         Args:
             action: The contract, whose `participant` is this service.

@@ -1,4 +1,4 @@
-"""The `dockyard dead-letters` commands, which inspect, retry and skip messages that a consumer has not applied."""
+"""The `dockyard dead-letters` commands, which inspect and repair failed messages, timers and outside calls."""
 
 import sys
 from pathlib import Path
@@ -12,6 +12,7 @@ from dockyard.auth import OPERATOR
 from dockyard.errors import InvalidRequestError
 from dockyard_cli.admin_api import AdminApi, find_admin_apis, query_services
 from dockyard_cli.api_client import find_platform
+from dockyard_cli.coordinators import parse_object
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -22,16 +23,17 @@ from dockyard_cli.options_and_output import (
 )
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
-ServiceArgument = Annotated[str, typer.Argument(help="Name of the consuming service.")]
+ServiceArgument = Annotated[str, typer.Argument(help="Name of the service that has the dead letter.")]
 IdArgument = Annotated[str, typer.Argument(help="Message id, as shown by `dockyard dead-letters list`.")]
 ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
 
 
 def register(app: typer.Typer) -> None:
-    group = typer.Typer(help="List, retry and skip messages that failed.", no_args_is_help=True)
+    group = typer.Typer(help="List and repair messages and outside calls that failed.", no_args_is_help=True)
     group.command(name="list", epilog=exit_codes_help("a service is not responding"))(list_messages)
     group.command()(retry)
     group.command()(skip)
+    group.command()(resolve)
     group.command()(actions)
     app.add_typer(group, name="dead-letters")
 
@@ -42,7 +44,7 @@ def list_messages(
     limit: Annotated[int, typer.Option(help="Maximum number of messages per service.")] = 50,
     as_json: JsonOption = False,
 ) -> None:
-    """List all services' failed (dead-lettered) and deferred messages."""
+    """List all services' failed (dead-lettered) and deferred messages, timers and outside calls."""
     query = {"state": state, "page_size": str(limit)}
     pages, failures = query_services(find_admin_apis(home), "/v1/messages", query)
     messages = [{"service": service, **message} for service, page in pages.items() for message in page["messages"]]
@@ -61,7 +63,7 @@ def retry(
     reason: ReasonOption,
     as_json: JsonOption = False,
 ) -> None:
-    """Retry a message that a consumer failed to apply (a dead letter).
+    """Retry a message that a consumer failed to apply (a dead letter), or a parked outside call.
 
     Once it is applied, the deferred messages with the same ordering key are processed.
     """
@@ -78,19 +80,39 @@ def skip(
 ) -> None:
     """Permanently skip a message that a consumer failed to apply (a dead letter).
 
-    The message is recorded with your token's subject, the reason and the evidence.
+    The action is recorded with your token's subject, the reason and the evidence.
     """
     _apply_action(home, service, message_id, "skip", {"justification": reason, "evidence": evidence}, as_json)
 
 
+def resolve(
+    home: HomeOption,
+    service: ServiceArgument,
+    message_id: IdArgument,
+    reason: ReasonOption,
+    evidence: Annotated[str, typer.Option(help="What the outside system's records show.")],
+    took_effect: Annotated[bool, typer.Option("--took-effect/--no-effect", help="The outcome of the call.")],
+    result: Annotated[str, typer.Option(help="The result of an action or a try that took effect, as JSON.")] = "",
+    as_json: JsonOption = False,
+) -> None:
+    """State the outcome of a failing call to an outside system, so that the work behind it continues.
+
+    Without effect, an action is rejected, and a confirm, cancel or compensation starts again with a new key.
+    """
+    body: dict[str, Any] = {"justification": reason, "evidence": evidence}
+    if result:
+        body["result"] = parse_object(result, "result")
+    _apply_action(home, service, message_id, "took-effect" if took_effect else "no-effect", body, as_json)
+
+
 def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
-    """List operators' retries and skips of a service's messages, newest first."""
+    """List operators' actions on a service's dead letters, newest first."""
     page = _admin_api(home, service).get("/v1/messages/actions")
     print_result(page, as_json, lambda: _actions_table(page["actions"]))
 
 
 def _apply_action(
-    home: Path, service: str, message_id: str, action_type: str, body: dict[str, str], as_json: bool
+    home: Path, service: str, message_id: str, action_type: str, body: dict[str, Any], as_json: bool
 ) -> None:
     action = _admin_api(home, service).post(f"/v1/messages/{quote(message_id, safe='')}/{action_type}", body)
     print_result(action, as_json, lambda: _actions_table([action]))

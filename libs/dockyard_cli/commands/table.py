@@ -46,7 +46,7 @@ BUILTIN_COMMANDS = {
     ],
     "Repair": [
         Command("tx", f"{_PACKAGE}.tx", "Inspect unfinished transactions and resolve parked ones."),
-        Command("dead-letters", f"{_PACKAGE}.dead_letters", "List, retry and skip messages that failed."),
+        Command("dead-letters", f"{_PACKAGE}.dead_letters", "List and repair messages and outside calls that failed."),
         Command(
             "rebuild-projection",
             f"{_PACKAGE}.rebuild_projection",

@@ -29,7 +29,7 @@ from dockyard_cli.coordinators import (
     find_coordinators,
     find_owner,
     list_changes,
-    parse_signal,
+    parse_object,
     resolve_transaction_id,
     transaction_path,
 )
@@ -187,7 +187,7 @@ def signal(  # (one parameter per CLI option)
     The outcome is accepted, duplicate (an equal signal came before), or kept (the saga has not reached the wait). The
     signal is too late if the wait's timeout, an abort or a different signal came first.
     """
-    body = {"justification": reason, "step": step, "signal": parse_signal(value)}
+    body = {"justification": reason, "step": step, "signal": parse_object(value, "signal")}
     api, transaction_id = _locate(find_coordinators(home, url), transaction_id)
     response = api.post(f"{transaction_path(transaction_id)}/signal", body, idempotency_header(key))
     print_result(response, as_json, lambda: _render_transaction(response["transaction"], [response["action"]]))

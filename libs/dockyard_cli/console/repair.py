@@ -15,7 +15,7 @@ from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError
 from dockyard_cli.bulk_admin_actions import CONCURRENCY, FILTERS, PAGE_SIZE
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.context import ConsoleRequest
-from dockyard_cli.coordinators import TRANSACTIONS_PATH, parse_signal, transaction_path
+from dockyard_cli.coordinators import TRANSACTIONS_PATH, parse_object, transaction_path
 
 MESSAGES_PATH = "/v1/messages"
 LOG_ENTRIES = 50
@@ -29,6 +29,7 @@ class RepairAction:
     evidence: Literal["", "optional", "required"] = ""
     can_force: bool = False
     has_signal: bool = False
+    has_result: bool = False
 
 
 # By the kind of target and the action's name in the admin API.
@@ -45,8 +46,13 @@ ACTIONS: Mapping[str, Mapping[str, RepairAction]] = {
         ),
     },
     "message": {
-        "retry": RepairAction("Delivers the message to its handler again."),
+        "retry": RepairAction("Delivers the message to its handler again, or repeats the outside call."),
         "skip": RepairAction("Discards the message without applying it.", "required"),
+        "took-effect": RepairAction("Records that the outside call took effect.", "required", has_result=True),
+        "no-effect": RepairAction(
+            "Records that the outside call had no effect. An action is rejected, and any other call starts again.",
+            "required",
+        ),
     },
 }
 
@@ -76,6 +82,7 @@ class Confirmation(Selection):
     force: bool = False
     step: str = ""
     signal: str = ""
+    result: str = ""
 
 
 router = APIRouter(prefix="/repair")
@@ -134,7 +141,13 @@ async def apply(page: ConsoleRequest, confirmation: Annotated[Confirmation, Form
     body: dict[str, Any] = {"justification": confirmation.justification}
     body |= {"evidence": confirmation.evidence} if action.evidence else {}
     body |= {"force": confirmation.force} if action.can_force else {}
-    body |= {"step": confirmation.step, "signal": parse_signal(confirmation.signal)} if action.has_signal else {}
+    body |= (
+        {"step": confirmation.step, "signal": parse_object(confirmation.signal, "signal")} if action.has_signal else {}
+    )
+    if action.has_result and confirmation.result:
+        if len(confirmation.targets) > 1:
+            raise InvalidRequestError("a result belongs to one call: select only that one")
+        body["result"] = parse_object(confirmation.result, "result")
 
     async def send(service: str, key: str) -> str:
         is_message = confirmation.kind == "message"

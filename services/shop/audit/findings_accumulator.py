@@ -60,10 +60,11 @@ class FindingsAccumulator:
 def _count_in_flight(chunk: AuditRecords) -> int:
     sagas = sum(saga.status == "running" for saga in chunk.sagas)
     choreographies = sum(record.status in IN_FLIGHT_CHOREOGRAPHY_STATUSES for record in chunk.choreographies)
-    payments = sum(payment.status in IN_FLIGHT_PAYMENT_STATUSES for payment in chunk.payments)
+    unparked = [payment for payment in chunk.payments if not payment.is_parked]
+    payments = sum(payment.status in IN_FLIGHT_PAYMENT_STATUSES for payment in unparked)
     due_waits = sum(item.status == WAITING and item.overdue_seconds >= 0 for item in _list_checkouts(chunk))
     decided = {charge.reference for charge in chunk.charges if charge.status != UNCONFIRMED}
-    unreported = sum(payment.status == UNCONFIRMED and payment.payment_id in decided for payment in chunk.payments)
+    unreported = sum(payment.status == UNCONFIRMED and payment.payment_id in decided for payment in unparked)
     return sagas + choreographies + payments + due_waits + unreported
 
 

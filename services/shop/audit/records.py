@@ -122,6 +122,8 @@ class PaymentRecord:
     amount_minor: int
     currency: str
     status: str
+    # True if its call to the provider waits for an operator.
+    is_parked: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,7 +70,11 @@ CHOREOGRAPHIES_SQL = """
 """
 STOCK_SQL = "SELECT sku, on_hand, reserved, sold, received FROM products"
 DEDUCTIONS_SQL = "SELECT transaction_id, status, lines::text FROM deductions"
-PAYMENTS_SQL = "SELECT payment_id, transaction_id, account_id, amount_minor, currency, status FROM payments"
+PAYMENTS_SQL = """
+    SELECT payment_id, transaction_id, account_id, amount_minor, currency, status,
+           (transaction_id, step) IN (SELECT transaction_id, step FROM external_calls WHERE parked) AS is_parked
+      FROM payments
+"""
 LEDGER_ENTRIES_SQL = """
     SELECT entry_id, postings.currency, sum(postings.amount_minor)::bigint, min(transaction_id) AS transaction_id
       FROM postings JOIN payments USING (payment_id) GROUP BY entry_id, postings.currency

@@ -44,6 +44,7 @@ _ADMIN = {
     "GET /metrics": ANYONE,
     **_allow(READER, "GET /v1/messages", "GET /v1/messages/actions", "GET /v1/timers"),
     **_allow(OPERATOR, "POST /v1/messages/{message_id}/retry", "POST /v1/messages/{message_id}/skip"),
+    **_allow(OPERATOR, "POST /v1/messages/{message_id}/took-effect", "POST /v1/messages/{message_id}/no-effect"),
 }
 _PARTICIPANT = {**_HEALTH, "GET /v1/transactions/{transaction_id}/trail": READER}
 _PARTICIPANT_INTERNAL = {

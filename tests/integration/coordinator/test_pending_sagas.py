@@ -11,17 +11,20 @@ from dockyard import Saga, SagaRun, Service, Transaction
 from dockyard.participant import ExternalActionHandler
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.saga import Coordinator, PendingStep
+from dockyard.saga import Coordinator, PendingStep, RetryPolicy
 from dockyard.testing.deadlines import advance_deadlines
 from dockyard_cli.local.ports import free_port
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate, create_service, declare_apply
+from tests.integration.participant.test_parked_calls import repair
 from tests.integration.participant.test_pending_actions import ADVANCE
 from tests.integration.participant.test_retention import age, old_ids
 from tests.integration.participant.visas import APPLY, SEED_SQL, Application, Visa
 from tests.running_service import RunningService, describe, run_service, together
 from tests.tokens import PEER_SECRET
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+RETRY = RetryPolicy(attempts_max=7, first_delay_seconds=0.01, delay_seconds_max=0.01)
 
 
 class Booking:
@@ -33,7 +36,7 @@ class Booking:
 
     def __init__(self) -> None:
         self.events: list[str] = []
-        self.saga = saga = Saga("book-trip", input=Application)
+        self.saga = saga = Saga("book-trip", input=Application, completion_retry=RETRY)
         saga.sleep("delay", timedelta(days=365), when=lambda run: run.input.name == "later")
         visa = saga.step(APPLY, lambda run: run.input, on_pending=self._note, timeout_seconds=WAIT_TIMEOUT_SECONDS)
 
@@ -97,6 +100,7 @@ async def system(make_database: DatabaseFactory) -> AsyncIterator[System]:
         await make_database("trips", seed_sql=SEED_SQL),
     )
     options: dict[str, Any] = {"background_tasks": True, "recovery_interval_seconds": 0.05, "lease_seconds": 30}
+    options["call_park_after_seconds"] = 0
     async with (
         run_service(participant, visas_url, callers=["trips"], peer_secrets={"trips": PEER_SECRET}, **options) as visas,
         visas.serve_grpc("internal") as visas_address,
@@ -161,6 +165,20 @@ async def test_a_timeout_or_an_abort_leaves_no_visa(system: System, code: str, a
         async with system.trips.service.transaction() as tx:
             assert await system.sagas.abort(tx, trip_id, code, "the traveller cancelled")
     assert (await system.finish(), system.consulate.statuses) == (["desk 7", code], {trip_id: final})
+
+
+@pytest.mark.parametrize("decider", ["outside system", "operator"])
+async def test_a_saga_that_cannot_cancel_is_parked_and_resumes_by_itself(system: System, decider: str) -> None:
+    trip_id = await system.start()
+    system.consulate.status_after_cancel = "reviewing"
+    await system.advance(TIMEOUT)
+    await until(lambda: system.trips.rows("SELECT FROM sagas WHERE status = 'parked'"))
+    if decider == "operator":
+        (await repair(system.visas, "took-effect", result={"number": "7"})).raise_for_status()
+    else:
+        system.consulate.statuses[trip_id] = "issued"
+        await system.advance(timedelta(hours=1))
+    assert (await system.finish(), system.consulate.statuses) == (["desk 7", "wait-timed-out"], {trip_id: "withdrawn"})
 
 
 async def test_advancing_both_services_ends_a_sleep_and_then_a_pending_action(system: System) -> None:

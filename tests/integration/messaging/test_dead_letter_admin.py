@@ -51,7 +51,7 @@ async def test_retrying_a_dead_letter_applies_it_and_unblocks_its_subject(
     assert await admin.list_actions(10, "") == [action]
 
 
-async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
+async def test_skipping_a_dead_letter_logs_it_without_its_payload_and_unblocks_its_subject(
     admin: DeadLetterAdmin, harness: MessagingHarness
 ) -> None:
     (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
@@ -60,7 +60,7 @@ async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
     assert await harness.effects() == ["e01", "e03", "e04"]
     assert action.evidence == "ticket 7"
     assert [tuple(row) for row in await harness.rows("SELECT message->>'event_id', data FROM message_actions")] == [
-        ("e02", b"data")
+        ("e02", b"")
     ]
 
 

@@ -5,6 +5,7 @@ import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -24,13 +25,12 @@ from dockyard.errors import StartupError
 from dockyard.execution.barrier import Operation
 from dockyard.participant import ExternalActionHandler, ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.executor import BACKOFF_SECONDS, RECOVERY_PAGE_SIZE
+from dockyard.participant.external.recovery import CONCURRENT_CALLS_MAX
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, TransactionOutcome
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
-from tests.fakes.manual_clock import ManualClock
 from tests.integration.participant.test_hold_resolution import FixedCoordinator
 from tests.integration.participant.test_retention import EndedExcept, age, old_ids
 from tests.integration.participant.visas import (
@@ -48,6 +48,10 @@ from tests.waiting import until
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode
+AGE_FAILURES = """
+    UPDATE external_calls SET failing_since = failing_since - $1::interval, leased_until = leased_until - $1,
+           attempted_at = attempted_at - $1
+"""
 
 every_mode = pytest.mark.parametrize("mode", ExecutionMode)
 holding_modes = pytest.mark.parametrize("mode", [RESERVE, PREPARE])
@@ -72,6 +76,9 @@ class Replica:
     async def lose_response(self, operation: Operation = DO, mode: ExecutionMode = IMMEDIATE, **fields: str) -> None:
         self.consulate.errors_after.append(InDoubtError("lost"))
         assert await self.send(operation, mode, **fields) == "in-doubt"
+
+    async def advance(self, seconds: float) -> None:
+        await self.running.rows(AGE_FAILURES, timedelta(seconds=seconds))
 
     async def wait_for_calls(self, *names: str) -> None:
         async def have_arrived() -> bool:
@@ -375,32 +382,32 @@ async def test_a_confirm_waits_for_a_cancel_that_has_not_committed(visas: Replic
     assert (await confirming, visas.consulate.call_names) == ("nothing", ["reserve"])
 
 
-async def test_a_rejected_compensation_stays_unfinished_and_backs_off(url: str, consulate: Consulate) -> None:
-    clock = ManualClock()
-    async with open_replica(url, consulate, clock=clock) as visas:
-        await visas.send()
-        consulate.errors_before.extend([RejectedError("unknown visa")] * 3)
-        with pytest.raises(ManualActionRequiredError):
-            await visas.running.execute(APPLY, "t1", None, UNDO, coordinator="trips")
-        runtime = visas.running.context.get(ParticipantRuntime)
-        assert len((await runtime.get_trail("t1")).active_effects) == 1
-        attempts = []
-        for seconds in (1, 1, BACKOFF_SECONDS, BACKOFF_SECONDS, BACKOFF_SECONDS):
-            clock.advance(seconds)
-            await visas.apply.recover()
-            attempts.append(consulate.call_names.count("withdraw"))
-        assert (attempts, consulate.statuses) == ([2, 2, 3, 3, 4], {"withdrawn": 1})
-        assert (await runtime.get_trail("t1")).active_effects == []
+async def test_a_rejected_compensation_stays_unfinished_and_backs_off(visas: Replica, consulate: Consulate) -> None:
+    await visas.send()
+    consulate.errors_before.extend([RejectedError("unknown visa")] * 3)
+    with pytest.raises(ManualActionRequiredError):
+        await visas.running.execute(APPLY, "t1", None, UNDO, coordinator="trips")
+    runtime = visas.running.context.get(ParticipantRuntime)
+    assert len((await runtime.get_trail("t1")).active_effects) == 1
+    attempts = []
+    for seconds in (800, 100, 120, 150, 150):
+        await visas.advance(seconds)
+        await visas.apply.recover()
+        attempts.append(consulate.call_names.count("withdraw"))
+    assert (attempts, consulate.statuses) == ([2, 2, 3, 3, 4], {"withdrawn": 1})
+    assert (await runtime.get_trail("t1")).active_effects == []
 
 
 async def test_recovery_skips_recent_calls_and_continues_after_a_failing_one(url: str, consulate: Consulate) -> None:
-    count = RECOVERY_PAGE_SIZE + 3
+    count = CONCURRENT_CALLS_MAX + 3
     async with open_replica(url, consulate, recovery_min_age_seconds=600) as visas:
         consulate.errors_before.extend([InDoubtError("lost")] * count)
         await asyncio.gather(*(visas.send(trip=f"t{number}") for number in range(count)))
         await visas.apply.recover()
         assert consulate.statuses == {}
-        await visas.running.rows("UPDATE external_calls SET created_at = now() - interval '601 s'")
+        await visas.running.rows(
+            "UPDATE external_calls SET created_at = now() - interval '601 s', leased_until = now()"
+        )
         consulate.errors_before.append(ZeroDivisionError())
         await visas.apply.recover()
         assert (consulate.statuses, await visas.leftovers()) == ({"issued": count - 1}, ["call"])

@@ -369,7 +369,8 @@ async def test_an_interruption_at_any_commit_or_call_changes_nothing(
             arm("")
         assert consulate.statuses == {"t1": "withdrawn" if is_undone else "issued"}
         assert (await visas.journal(), await visas.leftovers()) == (["under review", "issued"], [])
-        assert visas.coordinator.woken == ["t1"]
+        # A compensation that has failed once is reported too.
+        assert visas.coordinator.woken in (["t1"], ["t1"] * (1 + is_undone))
         if count not in crashes:
             break
     assert 3 <= len(crashes) < count

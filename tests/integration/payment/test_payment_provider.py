@@ -1,6 +1,7 @@
 """Tests of how the client of the payment provider interprets its responses."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
@@ -161,8 +162,8 @@ async def serve_stub(
         header_block = await reader.readuntil(b"\r\n\r\n")
         if request_headers is not None:
             request_headers.append(header_block)
-        length = next(line for line in header_block.lower().split(b"\r\n") if line.startswith(b"content-length:"))
-        await reader.readexactly(int(length.partition(b":")[2]))
+        length = re.search(rb"\r\ncontent-length: (\d+)", header_block.lower())
+        await reader.readexactly(int(length[1]) if length else 0)
         await responder(writer)
         writer.close()
 
@@ -315,7 +316,7 @@ async def test_connection_lost_after_the_request_is_in_doubt() -> None:
 async def test_an_attempt_in_doubt_is_not_settled_by_a_later_error(
     first: str, later: str, error: type[Exception]
 ) -> None:
-    statuses = [first, *[later] * ATTEMPTS_MAX]
+    statuses = [first, *[later] * 2 * ATTEMPTS_MAX]
 
     async def respond(writer: asyncio.StreamWriter) -> None:
         await respond_with(statuses.pop(0))(writer)

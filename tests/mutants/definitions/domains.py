@@ -68,6 +68,24 @@ MUTANTS = (
         ),
     ),
     Mutant(
+        "an operator resolves a call whose attempt is in flight",
+        "libs/dockyard/participant/external/resolution.py",
+        "if is_in_flight:",
+        "if False:",
+        (
+            "tests/integration/participant/test_parked_calls.py::test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight",
+        ),
+    ),
+    Mutant(
+        "a charge that a lookup does not find is rejected without being blocked",
+        "services/payment/provider.py",
+        'case [_FoundCharge(status="voided")]:',
+        'case [] | [_FoundCharge(status="voided")]:',
+        (
+            "tests/integration/payment/test_stored_errors.py::test_a_charge_that_is_not_found_is_blocked_before_it_is_rejected",
+        ),
+    ),
+    Mutant(
         "a compensation that waits for its action is lost in a crash",
         "libs/dockyard/participant/external/transactions.py",
         "calls.append(UnfinishedCall(command))",

@@ -119,12 +119,14 @@ class PendingActionModel:
         replicas: How many attempts can run at once.
         can_cancel: True if the action declares `cancel_pending`.
         may_never_decide: True if the outside system may leave the action pending until it is cancelled.
+        has_operator: True if an operator may resolve a call. Parking needs no transition: it only prevents attempts.
     """
 
     budget: ActionBudget
     replicas: int = 1
     can_cancel: bool = True
     may_never_decide: bool = False
+    has_operator: bool = False
 
     def initial_state(self) -> ActionState:
         return ActionState(self.budget)
@@ -146,6 +148,8 @@ class PendingActionModel:
             for after, rest in self._advance(others, attempt.steps[0], attempt._replace(steps=attempt.steps[1:])):
                 yield f"a replica {attempt.steps[0]}", after.with_attempt(rest)
         yield from self._outside_steps(node)
+        if self.has_operator:
+            yield from self._operator_steps(node)
 
     def decide(self, operation: Operation, step: StepState) -> plan.Decision:
         return plan.decide(operation, ExecutionMode.IMMEDIATE, step, can_cancel_in_doubt=False)
@@ -216,6 +220,19 @@ class PendingActionModel:
                 is_announced=node.outside not in UNDECIDED,
             )
             yield "a webhook refreshes the action", refreshed
+
+    def _operator_steps(self, node: ActionState) -> Transitions:
+        """Yield the resolutions that agree with the outside system's records."""
+        if self.is_call_in_flight(node):
+            return
+        if node.do in UNFINISHED and node.outside not in UNDECIDED:
+            yield "an operator resolves the action", node._replace(do=_to_answer(node.outside), is_poll_due=False)
+        if node.undo is Row.STARTED and node.outside is Outside.COMPENSATED:
+            yield "an operator resolves the compensation", node._replace(undo=Row.SUCCEEDED)
+
+    def is_call_in_flight(self, node: ActionState) -> bool:
+        """Return whether `open_attempts` is above zero, which refuses a resolution."""
+        return any({Step.FINISH_DO, Step.FINISH_UNDO} & {*attempt.steps} for attempt in node.attempts)
 
     def find_violation(self, node: ActionState) -> str:
         if node.undo in FINISHED and (node.outside in {*UNDECIDED, Outside.SUCCEEDED} or node.do in UNFINISHED):

@@ -43,6 +43,19 @@ def test_a_compensation_without_cancel_pending_needs_a_decision_of_the_outside_s
         explore(PendingActionModel(ONE_OF_EACH, can_cancel=False, may_never_decide=True))
 
 
+def test_an_operator_resolves_a_call_safely_only_while_no_attempt_is_in_flight(report: StateCountReporter) -> None:
+    result = explore(PendingActionModel(ONE_OF_EACH, replicas=2, has_operator=True))
+    report("pending action with an operator", result)
+    assert set(result.ends) == {"unknown", "rejected", "compensated"}
+    with pytest.raises(InvariantViolationError, match=r"^the stored result differs"):
+        explore(ResolvesDuringCall(ONE_OF_EACH, has_operator=True))
+
+
+class ResolvesDuringCall(PendingActionModel):
+    def is_call_in_flight(self, node: ActionState) -> bool:
+        return False
+
+
 class SkipsPendingAction(PendingActionModel):
     def decide(self, operation: Operation, step: StepState) -> Decision:
         return NoCall.NO_EFFECT if operation is Operation.UNDO and step.is_pending else super().decide(operation, step)

@@ -19,6 +19,8 @@ def test_only_the_names_and_notes_of_operators_are_hidden() -> None:
     events = to_events([LogRecord(seq, datetime(2026, 1, 31, tzinfo=UTC), entry) for seq, entry in enumerate(log)])
     entries = tuple(TimelineEntry(event.at, "order", event.description, detail=event.detail) for event in events)
     entries += (TimelineEntry(events[0].at, "order", "review signalled by olga", detail="accepted; see grace's order"),)
+    resolved = "outside call for undo of charge resolved as took-effect by "
+    entries += (TimelineEntry(events[0].at, "payment", f"{resolved}olga", detail="see grace's order"),)
     timeline = Timeline(transaction_id="ord_1", trace_id="", kind="checkout", state="closed", entries=entries)
 
     assert [(entry.description, entry.detail) for entry in hide_internal_details(timeline).entries] == [
@@ -27,6 +29,7 @@ def test_only_the_names_and_notes_of_operators_are_hidden() -> None:
         ("refund skipped by an operator", ""),
         ("closed by an operator", ""),
         ("review signalled by an operator", ""),
+        (f"{resolved}an operator", ""),
     ]
 
 

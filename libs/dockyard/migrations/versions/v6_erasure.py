@@ -7,7 +7,31 @@ down_revision = "v5"
 
 PERSONAL_DATA: tuple[str, ...] = ()
 
-PARKED_CALLS: tuple[str, ...] = ()
+PARKED_CALLS = (
+    # A call gets its id at its first failure, from the sequence of dead letters. `open_attempts` have begun and not
+    # ended, and `attempted_at` is when the last one began. `restarts` is part of the idempotency key.
+    """
+    ALTER TABLE external_calls
+        ADD COLUMN call_id bigint,
+        ADD COLUMN error text COLLATE "C" NOT NULL DEFAULT '',
+        ADD COLUMN failures int NOT NULL DEFAULT 0,
+        ADD COLUMN own_failures int NOT NULL DEFAULT 0,
+        ADD COLUMN failing_since timestamptz,
+        ADD COLUMN failed_at timestamptz,
+        ADD COLUMN parked boolean NOT NULL DEFAULT false,
+        ADD COLUMN open_attempts int NOT NULL DEFAULT 0,
+        ADD COLUMN attempted_at timestamptz NOT NULL DEFAULT now(),
+        ADD COLUMN restarts int NOT NULL DEFAULT 0
+    """,
+    "CREATE INDEX external_calls_failed ON external_calls (call_id) WHERE call_id IS NOT NULL",
+    """
+    ALTER TABLE message_actions
+        DROP CONSTRAINT message_actions_action_type_check,
+        ADD CONSTRAINT message_actions_action_type_check
+            CHECK (action_type IN ('retry', 'skip', 'took-effect', 'no-effect')) NOT VALID
+    """,
+    "ALTER TABLE sagas ADD COLUMN should_resume boolean NOT NULL DEFAULT false",
+)
 
 # See `dockyard.db.roles`, which withholds privileges on each table that has the first trigger. The triggers also stop
 # changes that PostgreSQL makes with the owner's privileges: through a view, a parent table or a cascading foreign key.

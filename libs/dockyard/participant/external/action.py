@@ -1,6 +1,5 @@
 """Actions that call an outside system, as declared with `Service.external_action`."""
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
@@ -17,10 +16,12 @@ from dockyard.participant.action_command import ActionCommand, Pending
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
-from dockyard.participant.external.executor import CallRecovery, ExternalExecutor, call_failpoints
+from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
-from dockyard.participant.external.pending import PendingPoller, WakeSender
+from dockyard.participant.external.pending import WakeSender, request_poll
 from dockyard.participant.external.plan import CallKind
+from dockyard.participant.external.recovery import CallRecovery
+from dockyard.participant.external.resolution import CallResolver
 from dockyard.participant.external.transactions import Waiting
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.runtime.failpoints import declare_failpoints
@@ -61,7 +62,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     Raise `RejectedError` only if no attempt can have had an effect; see `ExternalCall.is_retry`. After any other
     exception or a crash the caller gets `InDoubtError`, and the call is repeated until it returns: by the caller's
     retry, or by any replica after `RECOVERY_MIN_AGE_SECONDS`. An action that is in doubt is repeated before it is
-    compensated, so a compensation always receives a result.
+    compensated, so a compensation always receives a result. A call that keeps failing is parked as a dead letter, for
+    an operator to retry or resolve: after `CALL_PARK_AFTER_SECONDS`, or after a day if the outside system is down.
 
     The service needs no tables of its own. To keep records or publish events, use the `before` and `after` hooks, which
     take effect **exactly once**. The hooks of one transaction and step never run concurrently. The request is stored
@@ -128,8 +130,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
 
         It is called at least once when a pending action must be compensated, and need not report whether it was in
         time. The action's function is called next: it is rejected if the action was dropped, and otherwise its result
-        is compensated. While the action stays pending, the compensation is in doubt and both calls are repeated.
-        Without this function, the compensation stays in doubt until the outside system has decided by itself.
+        is compensated. While the action stays pending, both calls are repeated, and finally the compensation is parked.
+        It continues when the outside system has decided, which is also what happens without this function.
         """
         self._add(CallKind.CANCEL_PENDING, function)
         return function
@@ -154,7 +156,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
             transaction_id: The `call.transaction_id` of the action.
             step: The `call.step`. By default, all of the action's calls in that transaction are refreshed.
         """
-        await tx.unit.context.get(self._create_poller).refresh(tx, transaction_id, step)
+        await request_poll(tx.connection, self.action.name, transaction_id, step)
+        tx.after_commit(tx.unit.context.get(self._create_recovery).notify)
 
     def before(self, hook: Hook[RequestT]) -> Hook[RequestT]:
         """Declare `async def hook(tx, request)`, which commits before the action or its try phase is first called.
@@ -202,8 +205,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
             raise StartupError(f"{self.action.name} has only some of the TCC functions: add {decorators}")
         super().start(context)
         context.get(_start_backlog_monitor)
-        context.get(self._create_recovery)
-        context.add_task(context.get(self._create_poller).run)
+        context.get(CallResolver).executors[self.action.name] = context.get(self._create_executor)
+        context.add_task(context.get(self._create_recovery).run)
         context.get(_start_wake_sender)
 
     async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
@@ -226,13 +229,11 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     async def recover(self) -> None:
         """Do one round of the background work now, for example in a test.
 
-        This repeats the calls that have been in doubt for `RECOVERY_MIN_AGE_SECONDS`, makes the polls that are due, and
-        tells coordinators about the results of pending actions.
+        This repeats the calls that have been in doubt for `RECOVERY_MIN_AGE_SECONDS` and are not in backoff or parked,
+        makes the polls that are due, and tells coordinators about the results.
         """
         context = self._get_context()
-        await context.get(self._create_recovery).recover()
-        async with asyncio.TaskGroup() as tasks:
-            await context.get(self._create_poller).start_due(tasks)
+        await context.get(self._create_recovery).run_once()
         await context.get(WakeSender).send_due()
 
     def _add(self, kind: CallKind, function: CallFunction[T, Any]) -> ExternalFunction[T]:
@@ -242,14 +243,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     def _create_executor(self, context: ServiceContext) -> ExternalExecutor:
         return ExternalExecutor(context, self._functions)
 
-    def _create_poller(self, context: ServiceContext) -> PendingPoller:
-        return PendingPoller(context, self._functions, context.get(self._create_executor).run)
-
     def _create_recovery(self, context: ServiceContext) -> CallRecovery:
-        recovery = CallRecovery(context, self.action, context.get(self._create_executor).run)
-        context.add_task(recovery.run_workers)
-        context.add_task(recovery.run_periodically)
-        return recovery
+        return CallRecovery(context, context.get(self._create_executor))
 
 
 def _start_wake_sender(context: ServiceContext) -> None:

@@ -16,16 +16,22 @@ from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, 
 from dockyard.db.connection import Connection
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.fingerprints import Fingerprint
-from dockyard.execution.results import PendingAnswer, StoredResult
+from dockyard.execution.results import NO_EFFECT, PendingAnswer, StoredResult
+from dockyard.messaging.dead_letter_admin import FORGET_CALL_FAILURES
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
 
 _WRITTEN = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
-COLUMNS = f"{_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false)"
-# The calls that should be making progress: a pending one is left out until its poll is due.
-IS_ACTIVE = "(poll_at IS NULL OR poll_at <= now())"
+COLUMNS = f"""
+    {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts
+"""
+# The calls that should be making progress: a pending one is left out until its poll is due, and so is a parked step.
+IS_ACTIVE = """
+    (poll_at IS NULL OR poll_at <= now()) AND NOT parked AND (kind IS NOT NULL OR (transaction_id, step) NOT IN (
+        SELECT transaction_id, step FROM external_calls WHERE call_id IS NOT NULL AND parked))
+"""
 # The first condition is redundant. Without it, a table whose statistics say that it is empty may be read in full.
 _IN_STEPS = """
     transaction_id = ANY(:transaction_ids)
@@ -56,53 +62,52 @@ SELECT_RECORDS = text(
 SELECT_CALLS = text(f"SELECT {COLUMNS} FROM external_calls WHERE {_IN_STEPS}").bindparams(  # noqa: S608
     *text_arrays("transaction_ids", "steps")
 )
-SELECT_OLD_CALLS = text(
-    f"""
-    SELECT {COLUMNS} FROM external_calls
-     WHERE (transaction_id, step, operation) > (:transaction_id, :step, :operation)
-       AND action = :action AND poll_at IS NULL AND created_at < now() - make_interval(secs => :seconds)
-     ORDER BY transaction_id, step, operation LIMIT :limit
-    """  # noqa: S608  # Only constants are interpolated.
-)
 UPSERT_CALLS = text(
     f"""
-    INSERT INTO external_calls ({_WRITTEN}, action)
+    INSERT INTO external_calls ({_WRITTEN}, action, open_attempts)
     SELECT * FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints,
-                         :kinds, :arguments, :attempted, :actions)
+                         :kinds, :arguments, :attempted, :actions, :new_attempts)
     ON CONFLICT (transaction_id, step, operation) DO UPDATE
-       SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted)
+       SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
+           open_attempts = external_calls.open_attempts + excluded.open_attempts,
+           attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("transaction_ids", "steps", "operations", "modes", "coordinators", "kinds", "actions"),
     *bytea_arrays("fingerprints", "arguments"),
-    *integer_arrays("timeouts_ms"),
+    *integer_arrays("timeouts_ms", "new_attempts"),
     *boolean_arrays("attempted"),
 )
-# The coordinator of a pending call must be told. A call that an event has started publishes its result instead.
-# The retention period of its idempotency record starts again, because the call may have been pending for longer.
+# The coordinator of a call that was pending or has failed must be told, because its saga may be waiting or parked. A
+# call that an event has started publishes its result instead.
+# The retention period of its idempotency record starts again, because the call may have been unfinished for longer.
 DELETE_CALLS = text(
     """
     WITH deleted AS (
         DELETE FROM external_calls AS calls
          USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
          WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
-        RETURNING calls.transaction_id, calls.step, coordinator, pending_until
+        RETURNING calls.transaction_id, calls.step, coordinator,
+                  greatest(pending_until, CASE WHEN call_id IS NOT NULL THEN now() + '1 day' END) AS tell_until
     ), renewed AS (
         UPDATE barrier SET created_at = now() FROM deleted
          WHERE (barrier.transaction_id, barrier.step, operation) = (deleted.transaction_id, deleted.step, 'do')
-           AND pending_until IS NOT NULL
+           AND tell_until IS NOT NULL
     )
     INSERT INTO coordinator_wakes (coordinator, transaction_id, expires_at)
-    SELECT coordinator, transaction_id, pending_until FROM deleted
-     WHERE pending_until IS NOT NULL AND coordinator <> '' AND NOT EXISTS (
+    SELECT coordinator, transaction_id, tell_until FROM deleted
+     WHERE tell_until IS NOT NULL AND coordinator <> '' AND NOT EXISTS (
            SELECT FROM deferred_events WHERE (transaction_id, step) = (deleted.transaction_id, deleted.step))
     """
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
-# For the backlog monitor: the age of the oldest unfinished call, and their number.
+RELEASE_WAITING = text(
+    f"UPDATE external_calls SET leased_until = '-infinity', {FORGET_CALL_FAILURES} WHERE {_IN_STEPS} AND error <> ''"  # noqa: S608
+).bindparams(*text_arrays("transaction_ids", "steps"))
+# For the backlog monitor: the age of the oldest unfinished call, their number, and the number of parked calls.
 CALLS_BACKLOG = text(
     f"""
     SELECT 'external calls', coalesce(extract(epoch FROM now() - min(coalesce(poll_at, created_at))), 0)::float8,
-           count(*), 0
+           count(*), (SELECT count(*) FROM external_calls WHERE call_id IS NOT NULL AND parked)
       FROM external_calls WHERE {IS_ACTIVE}
     """  # noqa: S608  # Only constants are interpolated.
 )
@@ -120,6 +125,8 @@ class UnfinishedCall:
         refreshes: How often the action had been refreshed when the row was read.
         is_pending: True if the outside system has answered that it decides later.
         has_timed_out: True if the pending call's deadline had passed when the row was read.
+        is_parked: True if no attempt may begin until an operator acts.
+        restarts: How often an operator has found that the call had no effect.
     """
 
     command: ActionCommand
@@ -129,6 +136,13 @@ class UnfinishedCall:
     refreshes: int = 0
     is_pending: bool = False
     has_timed_out: bool = False
+    is_parked: bool = False
+    restarts: int = 0
+
+    @property
+    def success(self) -> StoredResult:
+        """The result to store when a confirm, cancel or compensation has taken effect."""
+        return NO_EFFECT if self.kind is CallKind.CANCEL_IN_DOUBT else StoredResult(self.argument)
 
 
 @dataclass(slots=True)
@@ -186,21 +200,12 @@ async def lock_unfinished(
     }
 
 
-async def list_old_calls(
-    connection: Connection, action: Action[Any, Any], age_seconds: float, after: BarrierKey | None, limit: int
-) -> list[UnfinishedCall]:
-    """Return one page of an action's calls that are older than `age_seconds`, in key order."""
-    cursor = (after.transaction_id, after.step, after.operation.value) if after else ("", "", "")
-    values: dict[str, Any] = dict(zip(("transaction_id", "step", "operation"), cursor, strict=True))
-    values |= {"action": action.name, "seconds": age_seconds, "limit": limit}
-    return [to_call(action, row) for row in await connection.execute(SELECT_OLD_CALLS, values)]
-
-
-async def save_calls(connection: Connection, calls: Collection[UnfinishedCall]) -> None:
-    """Insert or update unfinished calls."""
+async def save_calls(connection: Connection, calls: Collection[UnfinishedCall], *, will_call: bool = False) -> None:
+    """Insert or update unfinished calls. With `will_call`, an attempt of each begins, unless it waits or is parked."""
     if not calls:
         return
     commands = [call.command for call in calls]
+    begins = [will_call and call.kind is not None and not call.is_parked for call in calls]
     values = {
         **_key_columns(commands),
         "actions": [command.action.name for command in commands],
@@ -210,7 +215,8 @@ async def save_calls(connection: Connection, calls: Collection[UnfinishedCall]) 
         "fingerprints": [command.claim_request.fingerprint.stored for command in commands],
         "kinds": [call.kind and call.kind.value for call in calls],
         "arguments": [call.argument for call in calls],
-        "attempted": [call.attempted for call in calls],
+        "attempted": [call.attempted or is_new for call, is_new in zip(calls, begins, strict=True)],
+        "new_attempts": list(map(int, begins)),
     }
     await connection.execute(UPSERT_CALLS, values)
 
@@ -218,6 +224,11 @@ async def save_calls(connection: Connection, calls: Collection[UnfinishedCall]) 
 async def delete_calls(connection: Connection, commands: Sequence[ActionCommand]) -> None:
     """Delete the calls of commands that now have a result, and with them the stored requests."""
     await connection.execute(DELETE_CALLS, _key_columns(commands))
+
+
+async def release_waiting(connection: Connection, commands: Sequence[ActionCommand]) -> None:
+    """End the backoff or parking of the commands that have waited for these pending actions, which now have results."""
+    await connection.execute(RELEASE_WAITING, step_columns(commands))
 
 
 def _key_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:

@@ -1,11 +1,9 @@
-"""The execution of an external action's commands: begin, call the outside system, finish, and recover."""
+"""The execution of an external action's commands: begin, call the outside system, and finish."""
 
-import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -18,16 +16,15 @@ from dockyard.errors import (
     InDoubtError,
     PendingError,
     RejectedError,
-    UnavailableError,
 )
-from dockyard.execution.barrier import BarrierKey, Operation
+from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import Executor
-from dockyard.execution.results import NO_EFFECT, Outcome, StoredResult, encode_result, to_stored
+from dockyard.execution.results import Outcome, StoredResult, encode_result, to_stored
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
-from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.call_table import UnfinishedCall, list_old_calls
+from dockyard.participant.external.call_table import UnfinishedCall
+from dockyard.participant.external.failures import FailureRecorder, parked_error
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
     ManualActionRequiredError,
@@ -45,17 +42,13 @@ from dockyard.runtime.single_flight import SingleFlight
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import use_context
 
-# The number of old calls that recovery repeats concurrently.
-RECOVERY_PAGE_SIZE = 32
-# The first and the longest delay before a call that needs an operator is repeated.
-BACKOFF_SECONDS, BACKOFF_SECONDS_MAX = 30.0, 3600.0
-# Commands that events have started wait in a queue of this size for one of this many workers.
-QUEUE_SIZE_MAX, WORKER_COUNT = 4096, 64
 # Responses arrive one by one. While other calls are in flight, a group waits up to this long for more results, so that
 # they share one commit.
 FINISH_LINGER_SECONDS = 0.008
 # A function that ignores its deadline is cancelled this much later. One that obeys it raises a more precise error.
 CANCEL_DELAY_SECONDS = 1.0
+# An attempt lasts for the function's timeout and at most this long.
+ATTEMPT_MARGIN_SECONDS = 5.0
 
 log = get_logger(__name__)
 
@@ -69,13 +62,18 @@ class ExternalExecutor:
     """The executor of one external action in one run of a service.
 
     Attributes:
+        functions: What the service has declared.
         recorder: Writes the intents and results.
+        failures: Writes the failed attempts.
+        attempt_seconds_max: The time after which an attempt that has not ended is presumed to have crashed.
     """
 
     def __init__(self, context: ServiceContext, functions: DeclaredFunctions) -> None:
         self.recorder = CallRecorder(functions)
+        self.failures = FailureRecorder(context)
+        self.attempt_seconds_max = functions.timeout_seconds + ATTEMPT_MARGIN_SECONDS
         self._context = context
-        self._functions = functions
+        self.functions = functions
         self._calls_in_flight = 0
         name = functions.action.name
         self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
@@ -124,39 +122,54 @@ class ExternalExecutor:
                 # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
                 # The action becomes pending at most once.
                 while isinstance(progress, Waiting):
+                    if progress.is_parked:
+                        raise parked_error(command.action.name)
                     if progress.is_pending:
-                        await self._finish_pending(progress)
+                        async with self._recording_failure(command):
+                            await self._finish_pending(progress)
                     else:
                         with suppress(PendingError):
                             await self.run(progress.blocker)
                     progress = await self._begins.submit(command, key=command.step_key)
-                if isinstance(progress, UnfinishedCall):
-                    result = await self._call(progress, deadline_at)
-                    progress = await self._finishes.submit(CompletedCall(progress, result), key=command.step_key)
                 if isinstance(progress, Exception):
                     raise progress
-                return progress
+                return await self._attempt(progress, deadline_at) if isinstance(progress, UnfinishedCall) else progress
+
+    async def _attempt(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
+        """Call the outside system, and record the answer or the failure."""
+        if call.is_parked:
+            raise parked_error(call.command.action.name)
+        async with self._recording_failure(call.command, call.kind):
+            result = await self._call(call, deadline_at)
+            outcome = await self._finishes.submit(CompletedCall(call, result), key=call.command.step_key)
+            if isinstance(outcome, Exception):
+                raise outcome
+        return outcome
+
+    @asynccontextmanager
+    async def _recording_failure(self, command: ActionCommand, kind: CallKind | None = None) -> AsyncIterator[None]:
+        try:
+            yield
+        except PendingError:
+            raise
+        except Exception as error:
+            await self.failures.record(command.key, error, kind=kind)
+            raise
 
     async def _finish_pending(self, waiting: Waiting) -> None:
         """Ask the outside system to cancel a pending action, and repeat the action to learn its outcome.
 
         The action is repeated even if the cancellation fails, which it may do because the action has just succeeded.
         """
-        failure = InDoubtError(
-            f"{waiting.blocker.action.name} is still pending; retry the same command",
-            retry_after_seconds=DEFAULT_RETRY_AFTER_SECONDS,
-        )
-        if waiting.cancellation is not None and CallKind.CANCEL_PENDING not in self._functions.by_kind:
-            failure = InDoubtError(
-                f"{waiting.blocker.action.name} is still pending, and is compensated once it has a result; to cancel"
-                f" it, declare {self._functions.decorator_name(CallKind.CANCEL_PENDING)}",
-                retry_after_seconds=DEFAULT_RETRY_AFTER_SECONDS,
-            )
+        problem = f"{waiting.blocker.action.name} is still pending, and this command continues once it has a result"
+        failure: Exception = ManualActionRequiredError(problem)
+        if waiting.cancellation is not None and CallKind.CANCEL_PENDING not in self.functions.by_kind:
+            decorator = self.functions.decorator_name(CallKind.CANCEL_PENDING)
+            failure = ManualActionRequiredError(f"{problem}; to cancel it, declare {decorator}")
         elif waiting.cancellation is not None:
             try:
-                with _reporting_in_doubt(waiting.blocker):
-                    await self._call(waiting.cancellation, math.inf)
-            except InDoubtError as error:
+                await self._call(waiting.cancellation, math.inf)
+            except Exception as error:  # noqa: BLE001  # It is raised below, unless the action has a result.
                 failure = error
         try:
             await self._run(waiting.blocker, math.inf)  # Not `run`: a call in flight began before the cancellation.
@@ -190,18 +203,19 @@ class ExternalExecutor:
                     raise ManualActionRequiredError(rejection.message, code=rejection.code) from rejection
                 result = to_stored(rejection)
             except PendingError as answer:
-                check_pending(self._functions, call, answer)
+                check_pending(self.functions, call, answer)
                 result = answer
+        self.failures.note_success(call.kind)
         failpoint(after_call)
         return result if isinstance(result, PendingError) else replace(result, failed_attempts=tuple(attempts))
 
     async def _call_function(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
         assert call.kind is not None, "a waiting command has no call"
-        command, function = call.command, self._functions.get(call.kind).function
-        name, timeout_seconds, settings = name_of(function), self._functions.timeout_seconds, self._context.settings
+        command, function = call.command, self.functions.get(call.kind).function
+        name, timeout_seconds, settings = name_of(function), self.functions.timeout_seconds, self._context.settings
         deadline_at = min(deadline_at, self._context.clock.monotonic() + timeout_seconds + settings.breakpoint_seconds)
         argument = decode_argument(command, call.kind, call.argument)
-        run = partial(function, identify_call(command, call.kind, is_retry=call.attempted), argument)
+        run = partial(function, identify_call(command, call.kind, call.restarts, is_retry=call.attempted), argument)
         self._calls_in_flight += 1
         try:
             with use_request_context(replace(current_request(), deadline=deadline_at)):
@@ -214,7 +228,7 @@ class ExternalExecutor:
             self._calls_in_flight -= 1
         if command.operation is Operation.DO:
             return encode_result(name, value, command.action.result_codec)
-        return NO_EFFECT if call.kind is CallKind.CANCEL_IN_DOUBT else StoredResult(call.argument)
+        return call.success
 
 
 @contextmanager
@@ -235,83 +249,3 @@ def _reporting_in_doubt(command: ActionCommand) -> Iterator[None]:
         name = command.action.name
         log.exception("external action failed", extra={"action": name, "transaction_id": command.transaction_id})
         raise InDoubtError(f"{name} failed after it had begun; see the service's log", code="internal") from error
-
-
-class CallRecovery:
-    """The finisher of one action's calls that an event has started, or that a failure or crash has left unfinished.
-
-    The calls are in the database, so losing the queue of new ones only delays them.
-    """
-
-    def __init__(
-        self, context: ServiceContext, action: Action[Any, Any], run: Callable[[ActionCommand], Awaitable[object]]
-    ) -> None:
-        self._context = context
-        self._action = action
-        self._run = run
-        self._queue: asyncio.Queue[ActionCommand] = asyncio.Queue(QUEUE_SIZE_MAX)
-        # The last delay in seconds, and the monotonic time of the next attempt.
-        self._backoffs: dict[BarrierKey, tuple[float, float]] = {}
-
-    def enqueue(self, commands: Sequence[ActionCommand]) -> None:
-        """Queue commands whose calls have been committed. Those that do not fit are left to `recover`."""
-        free_slots = self._queue.maxsize - self._queue.qsize()
-        for command in commands[:free_slots]:
-            self._queue.put_nowait(command)
-        if len(commands) > free_slots:
-            extra = {"action": self._action.name, "calls": len(commands) - free_slots}
-            log.warning("external call queue is full; deferring to recovery", extra=extra)
-
-    async def run_workers(self) -> None:
-        """Finish queued commands until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            for _ in range(WORKER_COUNT):
-                group.create_task(self._run_worker())
-
-    async def run_periodically(self) -> None:
-        """Repeat old unfinished calls until cancelled."""
-        while True:
-            try:
-                await self.recover()
-            except (UnavailableError, InDoubtError) as error:
-                log.warning("external call recovery failed; will retry", extra={"error": error.message})
-            await self._context.clock.sleep(self._context.settings.recovery_interval_seconds)
-
-    async def recover(self) -> None:
-        """Repeat each call that is older than `recovery_min_age_seconds`, unless it is in backoff."""
-        unfinished: set[BarrierKey] = set()
-        page = await self._list_page(None)
-        while page:
-            async with asyncio.TaskGroup() as group:
-                for command in page:
-                    if self._backoffs.get(command.key, (0.0, 0.0))[1] <= self._context.clock.monotonic():
-                        group.create_task(self._resume(command))
-            unfinished.update(command.key for command in page if command.key in self._backoffs)
-            page = await self._list_page(page[-1].key)
-        self._backoffs = {key: backoff for key, backoff in self._backoffs.items() if key in unfinished}
-
-    async def _list_page(self, after: BarrierKey | None) -> list[ActionCommand]:
-        age_seconds = self._context.settings.recovery_min_age_seconds
-        async with self._context.database.read() as connection:
-            calls = await list_old_calls(connection, self._action, age_seconds, after, RECOVERY_PAGE_SIZE)
-        return [call.command for call in calls]
-
-    async def _run_worker(self) -> None:
-        while True:
-            await self._resume(await self._queue.get())
-
-    async def _resume(self, command: ActionCommand) -> None:
-        """Run a command, and log its error instead of raising it."""
-        extra = {"action": self._action.name, "transaction_id": command.transaction_id}
-        try:
-            with suppress(PendingError):
-                await self._run(command)
-        except ManualActionRequiredError as error:
-            last_seconds, _ = self._backoffs.get(command.key, (BACKOFF_SECONDS / 2, 0.0))
-            seconds = min(2 * last_seconds, BACKOFF_SECONDS_MAX)
-            self._backoffs[command.key] = seconds, self._context.clock.monotonic() + seconds
-            log.warning("external call rejected; manual action required", extra=extra | {"error": error.message})
-        except DockyardError as error:
-            log.warning("external call still in doubt", extra=extra | {"error": error.message})
-        except Exception:  # Outermost handler of background work: one broken call must not stop the others.
-            log.exception("external call could not be resumed", extra=extra)

@@ -24,8 +24,8 @@ Hook = Callable[[Transaction, T], Awaitable[None]]
 class ManualActionRequiredError(InDoubtError):
     """An error for a call that the outside system keeps refusing, and that an operator must look into.
 
-    The call stays unfinished, and recovery repeats it with a growing delay of up to an hour. A `RejectedError` from a
-    confirm, cancel or compensation is converted to this error.
+    Unlike other kinds of `InDoubtError`, it never counts as an outage, so the call is parked after
+    `CALL_PARK_AFTER_SECONDS`. A `RejectedError` from a confirm, cancel or compensation is converted to this error.
     """
 
 
@@ -37,7 +37,8 @@ class ExternalCall:
         transaction_id: The id of the distributed transaction.
         step: Tells several calls of the action in one transaction apart.
         idempotency_key: 32 hexadecimal digits that are the same whenever this call is repeated, on any replica. Send
-            them to the outside system, for example as the `Idempotency-Key` header.
+            them to the outside system, for example as the `Idempotency-Key` header. They change only if an operator
+            states that a confirm, cancel or compensation had no effect.
         action_key: The `idempotency_key` of the step's action or try phase.
         is_retry: True if an earlier attempt may have reached the outside system.
         coordinator: The service that decides the transaction, and cancels a pending action after its timeout. Empty
@@ -52,14 +53,15 @@ class ExternalCall:
     coordinator: str = ""
 
 
-def identify_call(command: ActionCommand, kind: CallKind, *, is_retry: bool) -> ExternalCall:
+def identify_call(command: ActionCommand, kind: CallKind, restarts: int, *, is_retry: bool) -> ExternalCall:
     """Return the identity of a command's call. A command needs at most one, besides cancelling a pending action."""
 
     def derive_key(operation: str) -> str:
         parts = (command.action.participant, command.transaction_id, command.step, operation)
         return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
 
-    key = derive_key(kind if kind is CallKind.CANCEL_PENDING else command.operation)
+    operation = kind if kind is CallKind.CANCEL_PENDING else command.operation
+    key = derive_key(f"{operation}/{restarts}" if restarts else operation)
     return ExternalCall(command.transaction_id, command.step, key, derive_key("do"), is_retry, command.coordinator)
 
 

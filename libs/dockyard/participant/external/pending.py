@@ -9,39 +9,36 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any
 
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
 from dockyard.errors import WAIT_MAX, DockyardError, InDoubtError, PendingError, UnavailableError
-from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.call_table import COLUMNS, UnfinishedCall, to_call
+from dockyard.messaging.dead_letter_admin import FORGET_CALL_FAILURES
+from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.functions import DeclaredFunctions, ManualActionRequiredError
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.termination import PAGE_SIZE, CoordinatorDirectory
 from dockyard.payloads import to_safe_text
 from dockyard.telemetry.logs import get_logger
-from dockyard.transaction import Transaction
 
 # The keys and values of a pending answer's details, together.
 DETAILS_LENGTH_MAX = 4096
 # The longest time between two looks at the database, which find the work that another replica has left.
 CHECK_INTERVAL_SECONDS_MAX = 1.0
 POLL_SECONDS_MIN = 0.1
-CONCURRENT_POLLS_MAX = 32
-# A replica has a poll to itself for the function's timeout and this long.
-LEASE_MARGIN_SECONDS = 5.0
 
 # By default, the delay before the next poll is half the time that the call has been pending, from 5 s to an hour. One
 # poll is at the deadline. After that, the call waits for its compensation, and is polled hourly.
 MARK_PENDING = text(
-    """
+    f"""
     UPDATE external_calls
        SET pending_since = coalesce(pending_since, now()),
            pending_until = coalesce(pending_until, now() + make_interval(secs => :timeout_seconds)),
            pending_message = coalesce(pending_message, :message),
+           open_attempts = greatest(open_attempts - 1, 0),
+           leased_until = CASE failures WHEN 0 THEN leased_until ELSE now() END, {FORGET_CALL_FAILURES},
            poll_at = CASE
                WHEN refreshes <> :refreshes THEN now()
                WHEN :has_timed_out THEN now() + greatest(make_interval(secs => :poll_seconds), '1 hour')
@@ -52,32 +49,13 @@ MARK_PENDING = text(
            END
      WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')
     RETURNING extract(epoch FROM pending_until - now())::float8
-    """
+    """  # noqa: S608  # Only constants are interpolated.
 )
 REFRESH = text(
     """
     UPDATE external_calls
        SET refreshes = refreshes + 1, poll_at = CASE WHEN poll_at > now() THEN now() ELSE poll_at END
      WHERE transaction_id = :transaction_id AND operation = 'do' AND action = :action AND :step IN ('', step)
-    """
-)
-# A poll that has failed goes to the back of the queue.
-LEASE_DUE_POLLS = text(
-    f"""
-    WITH due AS MATERIALIZED (
-        SELECT transaction_id, step, operation FROM external_calls
-         WHERE poll_at <= now() AND leased_until <= now() AND action = :action
-         ORDER BY greatest(poll_at, leased_until) LIMIT :limit FOR UPDATE SKIP LOCKED
-    )
-    UPDATE external_calls SET leased_until = now() + make_interval(secs => :seconds)
-     WHERE (transaction_id, step, operation) IN (SELECT * FROM due)
-    RETURNING {COLUMNS}
-    """  # noqa: S608  # Only constants are interpolated.
-)
-END_LEASE = text(
-    """
-    UPDATE external_calls SET leased_until = now() + make_interval(secs => :seconds)
-     WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')
     """
 )
 LEASE_DUE_WAKES = text(
@@ -89,7 +67,7 @@ LEASE_DUE_WAKES = text(
     RETURNING id, coordinator, transaction_id
     """
 )
-# At the action's deadline the coordinator repeats its command without being asked.
+# At a pending action's deadline the coordinator repeats its command without being asked.
 DELETE_WAKES = text("DELETE FROM coordinator_wakes WHERE id = ANY(:ids) AND (:is_sent OR expires_at < now())")
 
 log = get_logger(__name__)
@@ -131,7 +109,13 @@ async def mark_pending(connection: Connection, call: UnfinishedCall, answer: Pen
     return PendingError(message, timeout=min(time_left, WAIT_MAX), details=answer.details)
 
 
-class _CheckLoop:
+async def request_poll(connection: Connection, action: str, transaction_id: str, step: str) -> None:
+    """Make the polls of an action's calls in a transaction due. An empty `step` selects all of them."""
+    values = {"action": action, "transaction_id": to_safe_text(transaction_id), "step": to_safe_text(step)}
+    await connection.execute(REFRESH, values)
+
+
+class CheckLoop:
     """A background task that looks for due work in the database, periodically and when it is notified."""
 
     def __init__(self, context: ServiceContext) -> None:
@@ -142,7 +126,7 @@ class _CheckLoop:
         """Look for work now."""
         self._notified.set()
 
-    async def _repeat(self, check: Callable[[], Awaitable[None]]) -> None:
+    async def _repeat(self, check: Callable[[], Awaitable[object]]) -> None:
         interval_seconds = min(self._context.settings.recovery_interval_seconds, CHECK_INTERVAL_SECONDS_MAX)
         while True:
             self._notified.clear()
@@ -154,61 +138,8 @@ class _CheckLoop:
                     await self._notified.wait()
 
 
-class PendingPoller(_CheckLoop):
-    """The task that repeats one action's pending calls when their polls are due, each on one replica at a time."""
-
-    def __init__(
-        self, context: ServiceContext, functions: DeclaredFunctions, run: Callable[[ActionCommand], Awaitable[object]]
-    ) -> None:
-        super().__init__(context)
-        self._action = functions.action
-        self._lease_seconds = functions.timeout_seconds + LEASE_MARGIN_SECONDS
-        self._run = run
-        self._in_flight = 0
-
-    async def refresh(self, tx: Transaction, transaction_id: str, step: str) -> None:
-        """Make a transaction's polls due when `tx` commits."""
-        values = {
-            "action": self._action.name,
-            "transaction_id": to_safe_text(transaction_id),
-            "step": to_safe_text(step),
-        }
-        await tx.connection.execute(REFRESH, values)
-        tx.after_commit(self.notify)
-
-    async def run(self) -> None:
-        """Poll until cancelled. A slow call does not delay the others."""
-        self._in_flight = 0
-        async with asyncio.TaskGroup() as tasks:
-            await self._repeat(lambda: self.start_due(tasks))
-
-    async def start_due(self, tasks: asyncio.TaskGroup) -> None:
-        """Lease the due polls for which there is room, and run each in a task of `tasks`."""
-        limit = CONCURRENT_POLLS_MAX - self._in_flight
-        values = {"action": self._action.name, "seconds": self._lease_seconds, "limit": limit}
-        for row in await self._context.database.execute_write(LEASE_DUE_POLLS, values):
-            self._in_flight += 1
-            tasks.create_task(self._poll(row))
-
-    async def _poll(self, row: Any) -> None:
-        transaction_id, step, *_ = row
-        pause_seconds = 0.0
-        try:
-            with suppress(PendingError):
-                await self._run(to_call(self._action, row).command)
-        except Exception as error:  # noqa: BLE001  # One broken call must not stop the others.
-            pause_seconds = self._context.settings.recovery_interval_seconds
-            extra = {"action": self._action.name, "transaction_id": transaction_id, "error": repr(error)}
-            log.warning("poll of a pending call failed; will retry", extra=extra)
-        with suppress(UnavailableError, InDoubtError):  # The lease then expires.
-            values = {"transaction_id": transaction_id, "step": step, "seconds": pause_seconds}
-            await self._context.database.execute_write(END_LEASE, values)
-        self._in_flight -= 1
-        self.notify()
-
-
-class WakeSender(_CheckLoop):
-    """The task that tells coordinators which of their pending actions have results, until they acknowledge it."""
+class WakeSender(CheckLoop):
+    """The task that tells coordinators which pending or failed calls have results, until they acknowledge it."""
 
     async def run(self) -> None:
         """Send until cancelled."""

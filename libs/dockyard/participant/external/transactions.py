@@ -46,11 +46,13 @@ class Waiting:
         blocker: The command to finish first.
         is_pending: True if the blocker is a pending action.
         cancellation: The call that asks the outside system to cancel the blocker. It has no row of its own.
+        is_parked: True if the blocker or its cancellation is parked.
     """
 
     blocker: ActionCommand
     is_pending: bool = False
     cancellation: UnfinishedCall | None = None
+    is_parked: bool = False
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -129,7 +131,8 @@ class CallRecorder:
                 holds.append((command, result.payload or b""))
         await self._end_calls(unit, results)
         await add_holds(unit.context, unit.connection, holds)
-        if any(result.pending for result in results.values()):
+        if decided := [command for command, result in results.items() if result.pending]:
+            await call_table.release_waiting(unit.connection, decided)
             unit.after_commit(unit.context.get(WakeSender).notify)
         return [outcomes[command] for command in commands]
 
@@ -178,7 +181,8 @@ class CallRecorder:
                 blocker, is_retry = records.calls[operation], command.operation in records.calls
                 blocker.command.trace_context = command.trace_context
                 cancellation = UnfinishedCall(command, CallKind.CANCEL_PENDING, blocker.argument, is_retry)
-                return Waiting(blocker.command, blocker.is_pending, cancellation if cancel_first else None)
+                is_parked = blocker.is_parked or (is_retry and records.calls[command.operation].is_parked)
+                return Waiting(blocker.command, blocker.is_pending, cancellation if cancel_first else None, is_parked)
             case NoCall.HOLD_NOT_FOUND:
                 return HOLD_NOT_FOUND
             case NoCall.ALREADY_FINAL:
@@ -211,7 +215,7 @@ class CallRecorder:
             stored_calls = steps[command.step_key].calls
             is_stored = command.operation in stored_calls
             if isinstance(item, UnfinishedCall):
-                calls.append(replace(item, attempted=item.attempted or will_call))
+                calls.append(item)
                 if item.kind is CallKind.CANCEL_IN_DOUBT and Operation.DO in stored_calls:
                     ended[stored_calls[Operation.DO].command] = CANCELLED_IN_DOUBT
             elif isinstance(item, Waiting):
@@ -224,7 +228,7 @@ class CallRecorder:
         await barrier.store_results([(command.key, result.encode()) for command, result in immediate.items()])
         await barrier.release([command.key for command in failed])
         await self._end_calls(unit, ended)
-        await call_table.save_calls(unit.connection, calls)
+        await call_table.save_calls(unit.connection, calls, will_call=will_call)
         released = [call.command for call in calls if call.kind in {CallKind.CONFIRM, CallKind.CANCEL}]
         await delete_holds(unit.connection, released)
 

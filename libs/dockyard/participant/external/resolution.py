@@ -1,0 +1,165 @@
+"""The admin routes with which an operator states the outcome of a failing call to an outside system. See ADR 77.
+
+Such calls are listed and retried as dead letters, and share their log of actions.
+"""
+
+from collections.abc import Callable
+from typing import Annotated
+
+from fastapi import APIRouter
+from pydantic import Field, JsonValue
+from sqlalchemy import text
+
+from dockyard.auth.identity import current_caller
+from dockyard.auth.routes import OPERATORS
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.errors import ConflictError, InvalidRequestError, NotFoundError, RejectedError, UnknownContractError
+from dockyard.execution.barrier import Operation
+from dockyard.execution.results import StoredResult, to_stored
+from dockyard.http.json_bodies import StrictJsonRoute
+from dockyard.messaging.dead_letter_admin import FORGET_CALL_FAILURES, record_call_action
+from dockyard.messaging.dead_letter_types import DeadLetterAuditEntry, OperatorAuditInfo
+from dockyard.messaging.dead_letters_http import DeadLetterAuditEntryOut, MessageId, RetryDeadLetterIn
+from dockyard.participant.external import call_table
+from dockyard.participant.external.call_table import UnfinishedCall
+from dockyard.participant.external.executor import ExternalExecutor
+from dockyard.participant.external.transactions import CompletedCall
+from dockyard.payloads import check_size
+from dockyard.validation import JUSTIFICATION
+
+NO_EFFECT_REJECTION = to_stored(
+    RejectedError("an operator found that the outside call had no effect", code="call-had-no-effect")
+)
+
+SELECT_STEP = text("SELECT action, transaction_id, step FROM external_calls WHERE call_id = :call_id")
+# Locks as every attempt does: first the step, then its calls.
+LOCK_STEP = text("SELECT FROM barrier WHERE (transaction_id, step, operation) = (:id, :step, 'do') FOR UPDATE")
+LOCK_STARTED_CALL = text(
+    f"""
+    SELECT open_attempts > 0 AND attempted_at > now() - make_interval(secs => :seconds), {call_table.COLUMNS}
+      FROM external_calls WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL FOR UPDATE
+    """  # noqa: S608  # Only constants are interpolated.
+)
+RESTART_CALL = text(
+    f"""
+    UPDATE external_calls SET restarts = restarts + 1, attempted = false, leased_until = now(), {FORGET_CALL_FAILURES}
+     WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL
+    """  # noqa: S608  # Only constants are interpolated.
+)
+
+
+class NoEffectIn(RetryDeadLetterIn):
+    """A request body that states the outcome of an outside call, with evidence from the outside system."""
+
+    evidence: Annotated[
+        str,
+        JUSTIFICATION,
+        Field(description="What the outside system's records show.", examples=["Its support confirms it, case 4711."]),
+    ]
+
+
+class TookEffectIn(NoEffectIn):
+    """A request body that states that an outside call took effect."""
+
+    result: dict[str, JsonValue] | None = Field(
+        default=None, description="What the function of an action or a try would have returned. Others have no result."
+    )
+
+
+class CallResolver:
+    """The operator's resolutions of one service's failing calls.
+
+    Attributes:
+        executors: The executor of each external action, by the action's name.
+    """
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self.executors: dict[str, ExternalExecutor] = {}
+
+    async def resolve(
+        self, call_id: int, audit: OperatorAuditInfo, *, took_effect: bool, result: object = None
+    ) -> DeadLetterAuditEntry:
+        """Record a call's outcome, run its `after` hook and log the operator's action, all in one transaction.
+
+        A confirm, cancel or compensation that had no effect is still needed, so it starts again with a new key.
+
+        Raises:
+            NotFoundError: If no failing call has this id.
+            ConflictError: If an attempt is in flight, which may yet take effect.
+            InvalidRequestError: If the result does not fit the call.
+        """
+        async with self._context.unit() as unit:
+            executor, call = await self._lock_call(unit, call_id)
+            entry = await record_call_action(
+                unit.connection, call_id, "took-effect" if took_effect else "no-effect", audit
+            )
+            if took_effect or call.command.operation is Operation.DO:
+                stored = _to_result(call, result) if took_effect else NO_EFFECT_REJECTION
+                (outcome,) = await executor.recorder.finish(unit, [CompletedCall(call, stored)])
+                if isinstance(outcome, Exception):
+                    raise outcome
+            else:
+                values = {"id": call.command.transaction_id, "step": call.command.step}
+                await unit.connection.execute(RESTART_CALL, values)
+        return entry
+
+    async def _lock_call(self, unit: UnitOfWork, call_id: int) -> tuple[ExternalExecutor, UnfinishedCall]:
+        """Lock the step of a failing call, and return its started call. A failing cancellation has none of its own."""
+        found = (await unit.connection.execute(SELECT_STEP, {"call_id": call_id})).one_or_none()
+        if found is None:
+            raise NotFoundError(f"no failing outside call has the id {call_id}")
+        if (executor := self.executors.get(found.action)) is None:
+            raise UnknownContractError(f"this release has no external action {found.action}")
+        step = {"id": found.transaction_id, "step": found.step}
+        await unit.connection.execute(LOCK_STEP, step)
+        rows = await unit.connection.execute(LOCK_STARTED_CALL, step | {"seconds": executor.attempt_seconds_max})
+        if not rows:
+            raise ConflictError("the call has finished or has not begun, so it has no outcome to state")
+        is_in_flight, *row = rows[0]
+        if is_in_flight:
+            raise ConflictError(
+                "an attempt of the call is in flight; check the outside system again when it has ended",
+                code="call-in-flight",
+            )
+        return executor, call_table.to_call(executor.functions.action, row)
+
+
+def _to_result(call: UnfinishedCall, result: object) -> StoredResult:
+    if call.command.operation is not Operation.DO:
+        if result is not None:
+            raise InvalidRequestError(f"a {call.kind} call has no result: leave it out")
+        return call.success
+    codec = call.command.action.result_codec
+    if result is None and codec.type is not type(None):
+        raise InvalidRequestError(f"the result is missing: give the fields of {codec.name} as a JSON object")
+    return StoredResult(check_size(codec.encode(codec.from_json(result)), "the result"))
+
+
+def resolution_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
+    """Create the admin routes under `/v1/messages` that resolve outside calls."""
+    routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute, dependencies=OPERATORS)
+
+    async def resolve(
+        message_id: str, body: NoEffectIn, *, took_effect: bool, result: object
+    ) -> DeadLetterAuditEntryOut:
+        audit = OperatorAuditInfo(current_caller().subject, body.justification, body.evidence)
+        resolver = get_context().get(CallResolver)
+        entry = await resolver.resolve(int(message_id), audit, took_effect=took_effect, result=result)
+        return DeadLetterAuditEntryOut.model_validate(entry)
+
+    @routes.post("/{message_id}/took-effect")
+    async def resolve_call_with_effect(message_id: MessageId, body: TookEffectIn) -> DeadLetterAuditEntryOut:
+        """State that a failing call to an outside system took effect. The work that waits for it continues."""
+        return await resolve(message_id, body, took_effect=True, result=body.result)
+
+    @routes.post("/{message_id}/no-effect")
+    async def resolve_call_without_effect(message_id: MessageId, body: NoEffectIn) -> DeadLetterAuditEntryOut:
+        """State that a failing call to an outside system had no effect, and will have none.
+
+        An action or a try is rejected. A confirm, cancel or compensation starts again with a new idempotency key.
+        """
+        return await resolve(message_id, body, took_effect=False, result=None)
+
+    return routes

@@ -1,0 +1,215 @@
+"""Tests of calls to an outside system that keep failing: when they are parked, and how an operator repairs them."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from datetime import timedelta
+from typing import Any
+
+import httpx
+import pytest
+
+from dockyard import ExecutionMode, InDoubtError, RejectedError, UnavailableError
+from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS, SELECT_DEAD_LETTERS
+from dockyard.execution.barrier import Operation
+from dockyard.participant import ManualActionRequiredError
+from dockyard.participant.external.call_table import CALLS_BACKLOG
+from dockyard.participant.runtime import ParticipantRuntime
+from tests.conftest import DatabaseFactory
+from tests.event_delivery import deliver
+from tests.integration.participant import test_pending_actions as pending
+from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate
+from tests.integration.participant.test_external_actions import AGE_FAILURES, Replica, open_replica
+from tests.integration.participant.visas import SEED_SQL, TRIPS, Application, Consulate, TripCancelled
+from tests.running_service import RunningService
+
+DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
+IMMEDIATE, RESERVE, _ = ExecutionMode
+REFUSED = ManualActionRequiredError("403")
+ATTEMPTS = 5
+
+
+async def list_calls(running: RunningService, state: str = "dead-lettered") -> list[dict[str, Any]]:
+    return list((await running.admin_http.get("/v1/messages", params={"state": state})).json()["messages"])
+
+
+async def repair(running: RunningService, action: str, **fields: Any) -> httpx.Response:
+    """Apply an operator's action to the only parked call."""
+    (call,) = await list_calls(running)
+    body = {"justification": "ticket 7", **({} if action == "retry" else {"evidence": "the statement"}), **fields}
+    return await running.admin_http.post(f"/v1/messages/{call['message_id']}/{action}", json=body)
+
+
+async def keep_failing(visas: Replica, error: Exception, attempts: int = ATTEMPTS, seconds: float = 400) -> None:
+    for _ in range(attempts):
+        visas.consulate.errors_before.append(error)
+        await visas.advance(seconds)
+        await visas.apply.recover()
+    visas.consulate.errors_before.clear()
+
+
+@pytest.fixture
+async def url(make_database: DatabaseFactory) -> str:
+    return await make_database("visas", seed_sql=SEED_SQL)
+
+
+@pytest.fixture
+async def visas(url: str) -> AsyncIterator[Replica]:
+    async with open_replica(url, Consulate()) as replica:
+        yield replica
+
+
+async def test_a_refused_call_is_parked_and_visible_until_an_operator_retries_it(visas: Replica) -> None:
+    await visas.lose_response()
+    await keep_failing(visas, REFUSED, attempts=10, seconds=0)
+    assert await list_calls(visas.running) == []
+    await keep_failing(visas, REFUSED, attempts=1)
+    calls_made = len(visas.consulate.calls)
+    assert [await visas.send(), await visas.send(UNDO)] == ["call-parked"] * 2
+    await keep_failing(visas, REFUSED, attempts=1)
+    assert len(visas.consulate.calls) == calls_made
+
+    (call,) = await list_calls(visas.running, "")
+    assert (call["subject"], call["type"], call["error"]) == ("t1", "apply execute", "in-doubt: 403")
+    assert [row[2:] for row in await visas.running.rows(CALLS_BACKLOG.text)] == [(0, 1)]
+    assert await visas.running.rows(COUNT_EXTERNAL_CALLS.text) == [(0,)]
+    assert [row[:2] for row in await visas.running.rows(SELECT_DEAD_LETTERS.text)] == [("external calls", "t1")]
+    runtime = visas.running.context.get(ParticipantRuntime)
+    assert "outside call for apply parked" in [event.description for event in (await runtime.get_trail("t1")).events]
+    assert (await repair(visas.running, "skip")).status_code == 404
+
+    assert (await repair(visas.running, "retry")).json()["operator"] == "ada"
+    await visas.apply.recover()
+    assert (visas.consulate.statuses, await visas.leftovers()) == ({"withdrawn": 1}, [])
+    events = (await runtime.get_trail("t1")).events
+    assert ("outside call for apply retried by ada", "ticket 7") in [(item.description, item.detail) for item in events]
+
+
+async def test_an_outage_parks_a_call_only_after_a_day(visas: Replica) -> None:
+    await visas.send(trip="before")
+    await visas.lose_response()
+    for error in (InDoubtError("502"), UnavailableError("503"), httpx.ConnectError("refused")):
+        await keep_failing(visas, error, seconds=3600)
+    assert len(await list_calls(visas.running, "deferred")) == 1
+    await keep_failing(visas, UnavailableError("503"), attempts=1, seconds=10 * 3600)
+    assert len(await list_calls(visas.running)) == 1
+
+
+async def test_a_call_that_fails_while_others_succeed_is_parked(visas: Replica) -> None:
+    await visas.lose_response()
+    for number in range(ATTEMPTS):
+        assert await list_calls(visas.running) == []
+        await visas.send(trip=f"other-{number}")
+        await keep_failing(visas, InDoubtError("500"), attempts=1)
+    assert len(await list_calls(visas.running)) == 1
+
+
+async def test_a_request_that_cannot_be_decoded_is_parked(visas: Replica) -> None:
+    await visas.lose_response()
+    await visas.running.rows("UPDATE external_calls SET argument = 'not JSON'")
+    await keep_failing(visas, REFUSED)
+    assert len(await list_calls(visas.running)) == 1
+
+
+@pytest.mark.parametrize(
+    ("action", "fields", "events"),
+    [
+        ("took-effect", {"result": {"number": "7"}}, ["7", "undone"]),
+        ("no-effect", {}, ["call-had-no-effect", "undone"]),
+    ],
+)
+async def test_a_choreography_continues_after_a_resolution(
+    visas: Replica, action: str, fields: dict[str, Any], events: list[str]
+) -> None:
+    await visas.lose_response()
+    for event in (Application(), TripCancelled()):
+        await deliver(visas.running.service, TRIPS, ("t1", event))
+    await keep_failing(visas, ZeroDivisionError("secret"))
+    assert "secret" not in str(await list_calls(visas.running))
+    for result in (None, {"number": 7}, {"number": "unrecordable"}):
+        assert (await repair(visas.running, "took-effect", result=result)).is_client_error
+    entry = (await repair(visas.running, action, **fields)).json()
+    await visas.apply.recover()
+    assert (await visas.published(), await visas.leftovers()) == (events, [])
+    assert (await visas.running.admin_http.get("/v1/messages/actions")).json()["actions"] == [entry]
+
+
+async def test_a_try_that_took_effect_gets_its_hold(visas: Replica) -> None:
+    await visas.lose_response(DO, RESERVE)
+    await keep_failing(visas, REFUSED)
+    (await repair(visas.running, "took-effect", result={"number": "7"})).raise_for_status()
+    assert (await visas.send(CONFIRM, RESERVE), visas.consulate.statuses) == ("done", {"issued": 1})
+
+
+@pytest.mark.parametrize(("mode", "operation"), [(IMMEDIATE, UNDO), (RESERVE, UNDO), (RESERVE, CONFIRM)])
+async def test_a_later_phase_ends_or_starts_again_with_a_new_key(
+    visas: Replica, mode: ExecutionMode, operation: Operation
+) -> None:
+    for action, new_calls in (("took-effect", 0), ("no-effect", 1)):
+        await visas.send(DO, mode, trip=action)
+        visas.consulate.errors_before.append(InDoubtError("500"))
+        await visas.send(operation, mode, trip=action)
+        await keep_failing(visas, RejectedError("403"))
+        old_keys = {call.idempotency_key for _, call in visas.consulate.calls}
+        visas.consulate.calls.clear()
+        (await repair(visas.running, action)).raise_for_status()
+        await visas.apply.recover()
+        assert (await visas.leftovers(), await visas.send(operation, mode, trip=action)) == ([], "done")
+        assert [call.idempotency_key in old_keys for _, call in visas.consulate.calls] == [False] * new_calls
+
+
+async def test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight(visas: Replica, url: str) -> None:
+    slow = Consulate()
+    slow.gate.clear()
+    async with open_replica(url, slow) as other:
+        in_flight = asyncio.gather(other.send())
+        await other.wait_for_calls("apply")
+        await keep_failing(visas, REFUSED)
+        assert (await repair(visas.running, "no-effect")).json()["code"] == "call-in-flight"
+        slow.gate.set()
+        assert list(await in_flight) == ["done"]
+    assert (await visas.journal(), await visas.leftovers()) == (["applying", "granted immediate"], [])
+
+
+async def test_a_pending_call_backs_off_and_is_not_parked_before_its_deadline(url: str) -> None:
+    consulate = ReviewingConsulate()
+    async with pending.open_replica(url, consulate) as visas:
+
+        async def fail_after(duration: timedelta) -> int:
+            consulate.errors["apply"] = REFUSED
+            await visas.running.rows(AGE_FAILURES.replace("leased_until - $1", "leased_until"), duration)
+            return await visas.count_calls_after(duration)
+
+        await visas.send()
+        assert [await fail_after(timedelta(minutes=count)) for count in (10, 60, 4, 1, 5, 5, 5)] == [
+            1,
+            1,
+            0,
+            1,
+            1,
+            1,
+            1,
+        ]
+        consulate.errors.clear()
+        for _ in range(ATTEMPTS + 1):
+            assert await visas.count_calls_after(TIMEOUT) == 1
+        assert await list_calls(visas.running, "") == []
+        for _ in range(ATTEMPTS):
+            await fail_after(timedelta(hours=1))
+        assert len(await list_calls(visas.running)) == 1
+
+
+@pytest.mark.parametrize("decider", ["outside system", "operator"])
+async def test_a_compensation_that_cannot_cancel_is_parked_until_the_action_is_decided(url: str, decider: str) -> None:
+    consulate = ReviewingConsulate()
+    consulate.status_after_cancel = "reviewing"
+    async with pending.open_replica(url, consulate, call_park_after_seconds=0) as visas:
+        await visas.send()
+        assert [await visas.send(UNDO) for _ in range(ATTEMPTS + 1)] == ["in-doubt"] * ATTEMPTS + ["call-parked"]
+        assert [call["type"] for call in await list_calls(visas.running)] == ["apply execute"]
+        if decider == "operator":
+            (await repair(visas.running, "took-effect", result={"number": "7"})).raise_for_status()
+        else:
+            consulate.statuses["t1"] = "issued"
+            await visas.refresh()
+        await visas.apply.recover()
+        assert (consulate.statuses, await visas.leftovers()) == ({"t1": "withdrawn"}, [])
