@@ -1,4 +1,4 @@
--- The schema of carts in Cassandra. Apply it once with `cqlsh --file`, before the service starts. See docs/carts.md.
+-- The schema of carts in Cassandra. Apply it with `cqlsh --file` before a new release starts. See docs/carts.md.
 
 CREATE KEYSPACE IF NOT EXISTS cart
   WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3};
@@ -12,3 +12,9 @@ CREATE TABLE IF NOT EXISTS cart.versions (
   cart blob,
   PRIMARY KEY ((customer_id, cart_id), row_id)
 ) WITH gc_grace_seconds = 3600;
+
+-- Both columns have a time to live. The summary outlives the cart, so that a device can continue after the expiry.
+ALTER TABLE cart.versions ADD IF NOT EXISTS summary blob;
+
+-- Finds a customer's carts, to count or delete them.
+CREATE INDEX IF NOT EXISTS versions_by_customer ON cart.versions (customer_id) USING 'sai';

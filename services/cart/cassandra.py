@@ -5,9 +5,11 @@ row of its own. `cassandra.cql` has the schema.
 """
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future, InvalidStateError
 from contextlib import asynccontextmanager, suppress
+from datetime import timedelta
 from functools import reduce
 from typing import Any
 
@@ -24,10 +26,11 @@ from cassandra.policies import (
     WhiteListRoundRobinPolicy,
 )
 from cassandra.protocol import ErrorMessage
+from msgspec.structs import replace
 
 from cart.domain import Cart
 from cart.service import CartSettings
-from cart.store import CartKey, Consistency
+from cart.store import SUMMARY_RETENTION_FACTOR, CartKey, Consistency, check_cart_count
 from dockyard import InDoubtError, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.runtime import IdGenerator
@@ -39,11 +42,14 @@ SPECULATION_DELAY_SECONDS = 0.5
 RECONNECT_DELAY_SECONDS = 1.0
 DRIVER_ERRORS = (DriverException, NoHostAvailable, ConnectionException, ErrorMessage)
 
-SELECT = "SELECT row_id, cart FROM cart.versions WHERE customer_id = ? AND cart_id = ?"
-INSERT = "INSERT INTO cart.versions (customer_id, cart_id, row_id, cart) VALUES (?, ?, ?, ?)"
-DELETE = "DELETE FROM cart.versions WHERE customer_id = ? AND cart_id = ? AND row_id IN ?"
+SELECT = "SELECT row_id, cart, summary FROM cart.versions WHERE customer_id = ? AND cart_id = ?"
+SELECT_CART_IDS = "SELECT cart_id, TTL(cart) AS seconds_left FROM cart.versions WHERE customer_id = ?"
+INSERT_CART = "INSERT INTO cart.versions (customer_id, cart_id, row_id, cart) VALUES (?, ?, ?, ?) USING TTL ?"
+INSERT_SUMMARY = "INSERT INTO cart.versions (customer_id, cart_id, row_id, summary) VALUES (?, ?, ?, ?) USING TTL ?"
+DELETE_CART = "DELETE FROM cart.versions WHERE customer_id = ? AND cart_id = ?"
 # A batch in one partition is one mutation. No replica, hint or read repair has the deletes without the merged row.
-COMPACT = f"BEGIN UNLOGGED BATCH {INSERT}; {DELETE}; APPLY BATCH"
+INSERT = f"BEGIN UNLOGGED BATCH {INSERT_CART}; {INSERT_SUMMARY}; APPLY BATCH"
+COMPACT = f"BEGIN UNLOGGED BATCH {INSERT_CART}; {INSERT_SUMMARY}; {DELETE_CART} AND row_id IN ?; APPLY BATCH"
 
 
 class CassandraCartStore:
@@ -51,29 +57,34 @@ class CassandraCartStore:
 
     is_replicated = True
 
-    def __init__(self, session: Session, ids: IdGenerator) -> None:
+    def __init__(self, session: Session, settings: CartSettings, ids: IdGenerator) -> None:
         self._session = session
+        self._carts_max = settings.carts_per_customer_max
+        self._ttl_seconds = math.ceil(timedelta(days=settings.cart_retention_days).total_seconds())
         self._ids = ids
-        self._statements = {cql: session.prepare(cql) for cql in (SELECT, INSERT, COMPACT)}
+        statements = (SELECT, SELECT_CART_IDS, INSERT, COMPACT, DELETE_CART)
+        self._statements = {cql: session.prepare(cql) for cql in statements}
 
     async def load(self, key: CartKey, consistency: Consistency) -> Cart:
-        try:
-            rows = await self._execute(SELECT, key, consistency)
-        except DRIVER_ERRORS as error:
-            raise UnavailableError(f"the cart could not be read at consistency {consistency}; retry later") from error
-        cart = reduce(Cart.merge, (msgspec.json.decode(row.cart, type=Cart) for row in rows), Cart())
-        if len(rows) > ROWS_MAX:
-            # One replica is enough, because the others keep the old rows until they get this mutation.
-            with suppress(*DRIVER_ERRORS):
-                values = (*self._new_row(key, cart), *key, [row.row_id for row in rows])
-                await self._execute(COMPACT, values, Consistency.ONE)
-        return cart
+        rows = await self._read(SELECT, key, consistency)
+        return await self._compact(key, rows)
 
     async def update(self, key: CartKey, change: Callable[[Cart], Cart], consistency: Consistency) -> Cart:
-        cart = change(await self.load(key, consistency))
+        rows = await self._read(SELECT, key, consistency)
+        if not any(row.cart for row in rows):
+            await self._check_cart_count(key)
+        cart = change(await self._compact(key, rows))
         # Save an unchanged cart too: an earlier attempt may have reached fewer replicas than this one asks for.
         await self.save(key, cart, consistency)
         return cart
+
+    async def delete_customer(self, customer_id: str) -> None:
+        # Tombstones are kept only briefly, so a replica that missed the deletion would bring the cart back.
+        for cart_id in {row.cart_id for row in await self._read(SELECT_CART_IDS, [customer_id], Consistency.ALL)}:
+            try:
+                await self._execute(DELETE_CART, [customer_id, cart_id], Consistency.ALL)
+            except DRIVER_ERRORS as error:
+                raise InDoubtError("not all replicas have confirmed the deletion of a cart; retry") from error
 
     async def save(self, key: CartKey, cart: Cart, consistency: Consistency) -> None:
         """Add a row to the cart's partition, without reading it."""
@@ -83,8 +94,31 @@ class CassandraCartStore:
             # Cassandra does not undo a write that reached too few replicas.
             raise InDoubtError(f"the cart was not confirmed at consistency {consistency}; send it again") from error
 
+    async def _read(self, cql: str, values: Sequence[object], consistency: Consistency) -> Any:
+        try:
+            return await self._execute(cql, values, consistency)
+        except DRIVER_ERRORS as error:
+            raise UnavailableError(f"the cart could not be read at consistency {consistency}; retry later") from error
+
+    async def _compact(self, key: CartKey, rows: Sequence[Any]) -> Cart:
+        """Return the merge of a cart's rows. Replace them with it if they are many, or if one would never expire."""
+        cart = _merge_rows(rows)
+        if any(row.cart for row in rows) and (len(rows) > ROWS_MAX or not all(row.summary for row in rows)):
+            # One replica is enough, because the others keep the old rows until they get this mutation.
+            with suppress(*DRIVER_ERRORS):
+                values = (*self._new_row(key, cart), *key, [row.row_id for row in rows])
+                await self._execute(COMPACT, values, Consistency.ONE)
+        return cart
+
+    async def _check_cart_count(self, key: CartKey) -> None:
+        with suppress(UnavailableError):  # Carts stay writable while nodes fail.
+            rows = await self._read(SELECT_CART_IDS, [key.customer_id], Consistency.ONE)
+            check_cart_count(len({row.cart_id for row in rows if row.seconds_left} - {key.cart_id}), self._carts_max)
+
     def _new_row(self, key: CartKey, cart: Cart) -> tuple[object, ...]:
-        return *key, self._ids.new("row"), msgspec.json.encode(cart)
+        row, encode = (*key, self._ids.new("row")), msgspec.json.encode
+        summary_ttl_seconds = SUMMARY_RETENTION_FACTOR * self._ttl_seconds
+        return *row, encode(cart), self._ttl_seconds, *row, encode(cart.summarise()), summary_ttl_seconds
 
     async def _execute(self, cql: str, values: Sequence[object], consistency: Consistency) -> Any:
         statement = self._statements[cql].bind(values)
@@ -107,6 +141,17 @@ class CassandraCartStore:
         return await asyncio.wrap_future(done)
 
 
+def _merge_rows(rows: Sequence[Any]) -> Cart:
+    """Merge the rows of a cart. It has expired if only summaries are left."""
+    carts = [msgspec.json.decode(row.cart, type=Cart) for row in rows if row.cart]
+    summaries = [msgspec.json.decode(row.summary, type=Cart) for row in rows if not row.cart]
+    cart, summary = reduce(Cart.merge, carts, Cart()), reduce(Cart.merge, summaries, Cart())
+    if not summaries:
+        return cart
+    # The summary of an old row must not remove the items that a newer row still has.
+    return cart.merge(replace(summary, edits=cart.edits)) if carts else summary.expire()
+
+
 @asynccontextmanager
 async def open_store(settings: CartSettings, ids: IdGenerator) -> AsyncIterator[CassandraCartStore]:
     """Connect to Cassandra for the duration of an `async with` block.
@@ -117,7 +162,7 @@ async def open_store(settings: CartSettings, ids: IdGenerator) -> AsyncIterator[
     cluster = _configure_cluster(settings)
     try:
         try:
-            store = await asyncio.to_thread(lambda: CassandraCartStore(cluster.connect(), ids))
+            store = await asyncio.to_thread(lambda: CassandraCartStore(cluster.connect(), settings, ids))
         except DRIVER_ERRORS as error:
             raise StartupError(
                 f"cannot use Cassandra at {settings.cassandra_hosts}: {error}. Check the nodes and the credentials, and"

@@ -16,6 +16,8 @@ ITEMS_MAX = 50
 EDITS_MAX = 150
 QUANTITY_MAX = 10_000
 EARLIER_CONFIRMATIONS_MAX = 7
+# The device in whose name an expiry changes the version.
+EXPIRY_DEVICE = "expiry"
 
 VersionVector = Mapping[str, int]
 """The number of edits of each device. A device without edits is left out."""
@@ -123,6 +125,15 @@ class Cart(Struct, frozen=True):
         """Apply edits with last write wins, for comparison: the last one discards all that its device has not seen."""
         cart, last = self.apply(edits), edits[-1]
         return replace(cart, edits=tuple(edit for edit in cart.edits if edit == last or edit.is_in(last.seen)))
+
+    def summarise(self) -> "Cart":
+        """Return what outlives the items of an abandoned cart. With the version, its devices can continue to edit."""
+        return Cart(self.version, order_id=self.order_id)
+
+    def expire(self) -> "Cart":
+        """Return the cart without its items. Its version changes, so no device can order the rest unawares."""
+        counter = self.version.get(EXPIRY_DEVICE, 0) + 1
+        return replace(self.summarise(), version=_maximum([*self.version.items(), (EXPIRY_DEVICE, counter)]))
 
     def confirm(self, seen: VersionVector) -> "Cart":
         """Return the cart with `confirmed_items` for the version `seen`. A retry keeps them, whatever was edited since.

@@ -7,11 +7,12 @@ from functools import partial
 
 from cart.domain import Cart, Edit, already_ordered_error
 from cart.orders import order_matches, place_order
-from cart.postgres import PostgresCartStore
+from cart.postgres import PostgresCartStore, purge_carts
 from cart.schemas import CartOut, CheckoutIn, EditsIn
 from cart.service import service
 from cart.store import CartKey, CartStore, Consistency
 from dockyard import InDoubtError, ServiceContext, UnavailableError
+from dockyard.db import PurgeTask
 from dockyard.resilience import RateLimitPolicy
 from dockyard.runtime import IdGenerator
 from shop.customers import current_customer_id
@@ -26,6 +27,12 @@ async def store(context: ServiceContext) -> AsyncIterator[CartStore]:
 
     async with open_store(service.settings, IdGenerator(context.clock)) as cassandra_store:
         yield cassandra_store
+
+
+@service.background
+async def expire_carts() -> None:
+    """Purge the table of carts, also if it has been replaced by Cassandra, whose rows have a time to live."""
+    await PurgeTask("carts", purge_carts, service.context.clock, service.settings.purge_interval_seconds).run()
 
 
 def edit_rate() -> RateLimitPolicy:

@@ -1,8 +1,9 @@
 """The tables of the cart service."""
 
+from datetime import datetime
 from typing import Any
 
-from sqlalchemy import Text
+from sqlalchemy import DateTime, Index, Text, false, func
 from sqlalchemy.dialects.postgresql import JSONB
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, registry
 
@@ -12,10 +13,13 @@ class Base(DeclarativeBase):
 
 
 class CartRow(Base):
-    """A customer's cart. `state` is a `cart.domain.Cart`."""
+    """A customer's cart. `state` is a `cart.domain.Cart`, or only its summary if `is_expired`."""
 
     __tablename__ = "carts"
+    __table_args__ = (Index("carts_by_age", "is_expired", "edited_at"),)
 
     customer_id: Mapped[str] = mapped_column(primary_key=True)
     cart_id: Mapped[str] = mapped_column(primary_key=True)
     state: Mapped[dict[str, Any]] = mapped_column(JSONB)
+    edited_at: Mapped[datetime] = mapped_column(DateTime(timezone=True), server_default=func.now())
+    is_expired: Mapped[bool] = mapped_column(server_default=false())

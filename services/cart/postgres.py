@@ -1,14 +1,38 @@
 """The default store for carts: one PostgreSQL row per cart."""
 
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
+from datetime import timedelta
 
 import msgspec
+from sqlalchemy import delete, func, select, text
 from sqlalchemy.dialects.postgresql import insert
 
 from cart.domain import Cart
 from cart.models import CartRow
 from cart.service import service
-from cart.store import CartKey, Consistency
+from cart.store import SUMMARY_RETENTION_FACTOR, CartKey, Consistency, check_cart_count
+from dockyard import Transaction
+
+PURGE_BATCH_SIZE = 1000
+
+# Keeps the fields of `Cart.summarise`.
+EXPIRE_CARTS = text(
+    """
+    UPDATE carts
+       SET is_expired = true, state = jsonb_build_object('version', state->'version', 'order_id', state->'order_id')
+     WHERE (customer_id, cart_id) IN (
+           SELECT customer_id, cart_id FROM carts WHERE NOT is_expired AND edited_at < :before
+            LIMIT :limit FOR UPDATE SKIP LOCKED)
+    """
+)
+DELETE_SUMMARIES = text(
+    """
+    DELETE FROM carts
+     WHERE (customer_id, cart_id) IN (
+           SELECT customer_id, cart_id FROM carts WHERE is_expired AND edited_at < :before
+            LIMIT :limit FOR UPDATE SKIP LOCKED)
+    """
+)
 
 
 class PostgresCartStore:
@@ -19,12 +43,45 @@ class PostgresCartStore:
     async def load(self, key: CartKey, consistency: Consistency) -> Cart:
         async with service.session() as session:
             row = await session.get(CartRow, key)
-            return msgspec.convert(row.state, Cart) if row else Cart()
+            return _to_cart(row) if row else Cart()
 
     async def update(self, key: CartKey, change: Callable[[Cart], Cart], consistency: Consistency) -> Cart:
+        # The update that changes nothing locks an existing row.
+        upsert = insert(CartRow).values(**key._asdict(), state={})
+        upsert = upsert.on_conflict_do_update(index_elements=key._fields, set_={"state": CartRow.state})
         async with service.transaction() as tx:
-            await tx.session.execute(insert(CartRow).values(**key._asdict(), state={}).on_conflict_do_nothing())
-            row = await tx.session.get_one(CartRow, key, with_for_update=True)
-            cart = change(msgspec.convert(row.state, Cart))
-            row.state = msgspec.to_builtins(cart)
+            row = (await tx.session.scalars(upsert.returning(CartRow))).one()
+            cart = change(_to_cart(row))
+            if row.is_expired or not row.state:
+                await _check_cart_count(tx, key)
+            row.state, row.edited_at, row.is_expired = msgspec.to_builtins(cart), tx.now, False
         return cart
+
+    async def delete_customer(self, customer_id: str) -> None:
+        async with service.transaction() as tx:
+            await tx.session.execute(delete(CartRow).where(CartRow.customer_id == customer_id))
+
+
+async def purge_carts() -> AsyncGenerator[int, None]:
+    """Expire abandoned carts and delete old summaries, in batches. Yield the size of each batch."""
+    retention = timedelta(days=service.settings.cart_retention_days)
+    for statement, age in ((EXPIRE_CARTS, retention), (DELETE_SUMMARIES, SUMMARY_RETENTION_FACTOR * retention)):
+        count = PURGE_BATCH_SIZE
+        while count == PURGE_BATCH_SIZE:
+            async with service.transaction() as tx:
+                count = await tx.connection.count(statement, {"before": tx.now - age, "limit": PURGE_BATCH_SIZE})
+            yield count
+
+
+async def _check_cart_count(tx: Transaction, key: CartKey) -> None:
+    # With this lock, concurrent new carts of one customer count each other.
+    await tx.session.execute(select(func.pg_advisory_xact_lock(func.hashtextextended(key.customer_id, 0))))
+    others = select(func.count()).where(
+        CartRow.customer_id == key.customer_id, CartRow.cart_id != key.cart_id, ~CartRow.is_expired
+    )
+    check_cart_count((await tx.session.execute(others)).scalar_one(), service.settings.carts_per_customer_max)
+
+
+def _to_cart(row: CartRow) -> Cart:
+    cart = msgspec.convert(row.state, Cart)
+    return cart.expire() if row.is_expired else cart

@@ -13,6 +13,15 @@ class CartSettings(ServiceSettings):
     rate_limit_edits_per_10s: int = Field(
         default=200, ge=1, le=100_000, description="Rate limit: requests with edits per customer in ten seconds."
     )
+    carts_per_customer_max: int = Field(
+        default=100, ge=1, le=100_000, description="Maximum number of a customer's carts that have not expired."
+    )
+    cart_retention_days: float = Field(
+        default=30,
+        gt=0,
+        le=365,
+        description="How long a cart keeps its items after its last edit. Its version is kept twelve times as long.",
+    )
     merge: Literal["crdt", "last-write-wins"] = Field(
         default="crdt", description="How concurrent edits are merged. `last-write-wins` loses items, for comparisons."
     )

@@ -5,6 +5,10 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from cart.domain import Cart
+from dockyard import ConflictError
+
+# The summary of an expired cart is kept for this many times `cart_retention_days` after the last edit.
+SUMMARY_RETENTION_FACTOR = 12
 
 
 class CartKey(NamedTuple):
@@ -25,7 +29,10 @@ class Consistency(StrEnum):
 class CartStore(Protocol):
     """A store for carts in which no update overwrites a concurrent one.
 
-    Both methods raise `UnavailableError` or `InDoubtError` if too few replicas respond. It is safe to repeat them.
+    A cart that is not updated for `cart_retention_days` expires: the store keeps only `Cart.summarise`, and returns
+    `Cart.expire`.
+
+    All methods raise `UnavailableError` or `InDoubtError` if too few replicas respond. It is safe to repeat them.
 
     Attributes:
         is_replicated: False if the store has one copy of a cart, and ignores `consistency`.
@@ -40,4 +47,17 @@ class CartStore(Protocol):
         """Store and return `change(cart)`, which must include all of `cart`. Store nothing if `change` raises an error.
 
         In a replicated store, concurrent updates may not see each other. Their results are merged.
+
+        Raises:
+            ConflictError: If the cart is new or has expired, and the customer has `carts_per_customer_max` others.
         """
+
+    async def delete_customer(self, customer_id: str) -> None:
+        """Delete all carts of a customer from all replicas, including the summaries of expired ones."""
+
+
+def check_cart_count(count: int, count_max: int) -> None:
+    """Raise `ConflictError` if a customer with `count` carts may not start another one."""
+    if count >= count_max:
+        message = f"a customer can have at most {count_max} carts; use one of them, or wait until one expires"
+        raise ConflictError(message, code="too-many-carts")

@@ -48,6 +48,7 @@ document_error("cart-incomplete", "The cart has edits whose predecessors have no
 document_error("cart-ordered", "An order has been placed from this cart. Use a new cart.", ConflictError)
 document_error("cart-too-large", "The cart would have too many products, devices or stored edits.", ConflictError)
 document_error("edit-conflict", "The device has sent a different edit with the same counter.", ConflictError)
+document_error("too-many-carts", "The customer has too many carts that have not expired.", ConflictError)
 
 # Inventory and shipping
 document_error("already-dispatched", "The shipment was dispatched and can no longer be cancelled.", RejectedError)

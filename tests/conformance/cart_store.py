@@ -1,15 +1,23 @@
-"""The conformance suite for stores of carts. Subclass `CartStoreConformance`, and provide the fixture `store`."""
+"""The conformance suite for stores of carts. Subclass `CartStoreConformance`, and provide two fixtures.
+
+`store` allows `CARTS_MAX` carts per customer. `abandon` lets the retention period of a cart's saves pass.
+"""
 
 import asyncio
 import secrets
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import pytest
 
 from cart.domain import Cart, Edit
 from cart.store import CartKey, CartStore, Consistency
+from dockyard import ConflictError
 
-QUORUM = Consistency.QUORUM
+Abandon = Callable[[CartKey], Awaitable[None]]
+
+CARTS_MAX = 3
+QUORUM, ALL = Consistency.QUORUM, Consistency.ALL
 WITH_LAMP = Cart().apply([Edit("phone", {}, "lamp", 1)])
 WITHOUT_LAMP = WITH_LAMP.apply([Edit("laptop", {"phone": 1}, "lamp", 0)])
 
@@ -17,7 +25,7 @@ WITHOUT_LAMP = WITH_LAMP.apply([Edit("laptop", {"phone": 1}, "lamp", 0)])
 class CartStoreConformance:
     @pytest.fixture
     def key(self) -> CartKey:
-        return CartKey("ada", secrets.token_hex())
+        return CartKey(secrets.token_hex(), "home")
 
     async def test_an_unknown_cart_is_empty(self, store: CartStore, key: CartKey) -> None:
         assert await store.load(key, QUORUM) == Cart()
@@ -57,3 +65,54 @@ class CartStoreConformance:
 
         await asyncio.gather(*(add_items(f"device{number}") for number in range(8)))
         assert len((await store.load(key, QUORUM)).items) == 48
+
+    async def test_an_old_device_continues_an_expired_cart(
+        self, store: CartStore, key: CartKey, abandon: Abandon
+    ) -> None:
+        await store.update(key, WITH_LAMP.merge, ALL)
+        await abandon(key)
+        assert (await store.load(key, QUORUM)).items == {}
+
+        queue = [Edit("phone", {}, "lamp", 1), Edit("phone", {"phone": 1}, "mug", 1)]
+        await store.update(key, partial(Cart.apply, edits=queue), QUORUM)
+
+        cart = await store.load(key, QUORUM)
+        assert (cart.items, cart.pending) == ({"mug": 1}, [])
+        with pytest.raises(ConflictError, match="the cart has changed"):
+            cart.confirm({"phone": 2})  # The phone still shows the lamp.
+        assert cart.confirm(cart.version).confirmed_items(cart.version) == {"mug": 1}
+
+    async def test_an_expired_cart_cannot_be_ordered_again(
+        self, store: CartStore, key: CartKey, abandon: Abandon
+    ) -> None:
+        await store.update(key, Cart(order_id="ord_1", card_digest="0a").merge(WITH_LAMP).merge, ALL)
+        await abandon(key)
+        cart = await store.load(key, QUORUM)
+        assert (cart.order_id, cart.card_digest, cart.items) == ("ord_1", "", {})
+
+    async def test_only_an_expiry_makes_room_for_another_cart(
+        self, store: CartStore, key: CartKey, abandon: Abandon
+    ) -> None:
+        keys = [key._replace(cart_id=str(number)) for number in range(CARTS_MAX)]
+        for other in keys * 2:
+            await store.update(other, WITH_LAMP.merge, ALL)
+        with pytest.raises(ConflictError, match=f"at most {CARTS_MAX} carts"):
+            await store.update(key, WITH_LAMP.merge, ALL)
+        assert await store.load(key, ALL) == Cart()
+
+        await abandon(keys[0])
+        await store.update(key, WITH_LAMP.merge, ALL)
+        with pytest.raises(ConflictError, match=f"at most {CARTS_MAX} carts"):
+            await store.update(keys[0], WITH_LAMP.merge, ALL)
+
+    async def test_deleting_a_customer_leaves_nothing_and_spares_others(
+        self, store: CartStore, key: CartKey, abandon: Abandon
+    ) -> None:
+        expired, others = key._replace(cart_id="expired"), key._replace(customer_id=f"{key.customer_id}-2")
+        for saved in (key, expired, others):
+            await store.update(saved, WITH_LAMP.merge, QUORUM)
+        await abandon(expired)
+        for _ in range(2):
+            await store.delete_customer(key.customer_id)
+            carts = [await store.load(saved, ALL) for saved in (key, expired, others)]
+            assert carts == [Cart(), Cart(), WITH_LAMP]

@@ -15,7 +15,7 @@ from dockyard import InDoubtError, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.runtime import IdGenerator, SystemClock
 from lab.drill.cassandra_cluster import CassandraCluster, CassandraNode, run_cassandra
-from tests.conformance.cart_store import QUORUM, WITH_LAMP, CartStoreConformance
+from tests.conformance.cart_store import CARTS_MAX, QUORUM, WITH_LAMP, Abandon, CartStoreConformance
 
 ONE, ALL = Consistency.ONE, Consistency.ALL
 WITH_MUG = Cart().apply([Edit("laptop", {}, "mug", 1)])
@@ -23,7 +23,10 @@ WITH_MUG = Cart().apply([Edit("laptop", {}, "mug", 1)])
 
 def connect(node: CassandraNode, *, pinned: bool) -> AbstractAsyncContextManager[CassandraCartStore]:
     settings = CartSettings.model_construct(
-        cassandra_hosts=node.address, cassandra_pinned=pinned, cassandra_timeout_seconds=60
+        cassandra_hosts=node.address,
+        cassandra_pinned=pinned,
+        cassandra_timeout_seconds=60,
+        carts_per_customer_max=CARTS_MAX,
     )
     return open_store(settings, IdGenerator(SystemClock()))
 
@@ -44,6 +47,21 @@ async def store(cluster: CassandraCluster) -> AsyncIterator[CartStore]:
 @pytest.fixture
 def key(request: pytest.FixtureRequest) -> CartKey:
     return CartKey("ada", request.node.name)
+
+
+@pytest.fixture
+def abandon(cluster: CassandraCluster) -> Abandon:
+    async def expire_cells(key: CartKey) -> None:
+        """Do what the time to live does."""
+        for node in cluster.nodes:
+            for row in await node.query(f"SELECT row_id FROM {select_cart(key)}", own_data=True):  # noqa: S608
+                await node.query(f"DELETE cart FROM {select_cart(key)} AND row_id = '{row.row_id}'", own_data=True)
+
+    return expire_cells
+
+
+def select_cart(key: CartKey) -> str:
+    return f"cart.versions WHERE customer_id = '{key.customer_id}' AND cart_id = '{key.cart_id}'"
 
 
 async def fill(store: CassandraCartStore, key: CartKey) -> None:
@@ -69,10 +87,32 @@ async def test_compaction_keeps_a_row_that_it_did_not_read(cluster: CassandraClu
         await fill(store, key)
 
         assert await store.load(key, ONE) == WITH_LAMP
+        assert len(await first.query(f"SELECT row_id FROM {select_cart(key)}", own_data=True)) == 1  # noqa: S608
         assert await store.load(key, ALL) == WITH_LAMP.merge(WITH_MUG)
 
-    rows = await first.query("SELECT cart_id FROM cart.versions", own_data=True)
-    assert [row.cart_id for row in rows].count(key.cart_id) == 2
+
+async def test_a_read_gives_a_row_of_the_previous_release_a_time_to_live(
+    cluster: CassandraCluster, store: CartStore, key: CartKey
+) -> None:
+    values = f"'ada', '{key.cart_id}', 'old', 0x{msgspec.json.encode(WITH_MUG).hex()}"
+    insert = f"INSERT INTO cart.versions (customer_id, cart_id, row_id, cart) VALUES ({values})"  # noqa: S608
+    await cluster.nodes[0].query(insert)
+
+    assert await store.load(key, ALL) == await store.load(key, ALL) == WITH_MUG
+
+    select = f"SELECT TTL(cart), TTL(summary) FROM {select_cart(key)}"  # noqa: S608
+    (seconds,) = await cluster.nodes[0].query(select, own_data=True)
+    assert [round(ttl / 86_400) for ttl in seconds] == [30, 360]
+
+
+async def test_a_cart_in_use_keeps_the_items_of_its_expired_rows(
+    store: CassandraCartStore, key: CartKey, abandon: Abandon
+) -> None:
+    both = WITH_LAMP.merge(WITH_MUG)
+    await store.save(key, WITH_LAMP, ALL)
+    await abandon(key)
+    await store.save(key, both, ALL)
+    assert await store.load(key, QUORUM) == both
 
 
 async def test_no_read_sees_half_a_compaction(store: CassandraCartStore, key: CartKey) -> None:
