@@ -4,10 +4,16 @@ Another customer's order gives the same error as a missing one, so that a caller
 """
 
 from dockyard import NotFoundError
+from dockyard.auth import current_caller
 from order.domain import Order
 from order.service import orders
 from shop.customers import may_access
 from shop.scopes import ORDERS
+
+
+def is_staff() -> bool:
+    """Return whether the caller may access all orders, and see their internal details."""
+    return current_caller().has_scope(ORDERS)
 
 
 def require_access(order_id: str, customer_id: str) -> None:

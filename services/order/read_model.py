@@ -14,20 +14,18 @@ from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, in
 from sqlalchemy.orm import aliased
 
 from dockyard import RecordedEvent, UnavailableError
-from dockyard.auth import current_caller
 from dockyard.db import Connection
 from dockyard.http import decode_page_token, encode_page_token
 from dockyard.runtime import current_request
 from order.choreography import checkouts
 from order.domain import STATUS_AFTER, Order, OrderCancelled, OrderPlaced, OrderRejected, get_payment_confirmation
 from order.models import OrderRow
-from order.ownership import get_accessible_order, require_access
+from order.ownership import get_accessible_order, is_staff, require_access
+from order.redaction import PARKED_REASON, hide_internal_details, hide_internal_message
 from order.saga import sagas
 from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
 from order.service import orders, service
-from order.timeline import hide_internal_details
 from shop.customers import current_customer_id
-from shop.scopes import ORDERS
 
 
 @service.batch_projection(of=Order, tables=[OrderRow])
@@ -89,7 +87,8 @@ async def get_past_order(order_id: str, *, version: int | None = None, time: dat
 async def get_history(order_id: str) -> Sequence[RecordedEvent]:
     """Return all events of an order, oldest first."""
     await get_accessible_order(order_id)
-    return await orders.history(order_id)
+    history = await orders.history(order_id)
+    return history if is_staff() else [*map(hide_internal_message, history)]
 
 
 async def list_orders(
@@ -110,7 +109,7 @@ async def list_orders(
     if id_prefix:
         # A range, so that the primary key is used. No character of an id sorts after the tilde.
         page = page.where(OrderRow.order_id >= id_prefix, OrderRow.order_id < f"{id_prefix}~")
-    if not current_caller().has_scope(ORDERS):
+    if not is_staff():
         page = page.where(OrderRow.customer_id == current_customer_id())
     await _catch_up(after)
     position, rows = await _query(page)
@@ -123,7 +122,7 @@ async def get_timeline(order_id: str) -> tuple[OrderTimelineOut, int]:
     """Return what each service did for an order, and the position of the order's last event."""
     order = await get_accessible_order(order_id)
     timeline = await sagas.timeline(order_id)
-    if not current_caller().has_scope(ORDERS):
+    if not is_staff():
         timeline = hide_internal_details(timeline)
     fields = msgspec.to_builtins(timeline)
     return OrderTimelineOut(order_id=order_id, coordination=order.coordination, **fields), order.position
@@ -168,4 +167,6 @@ async def _newest_state(row: Row[Any]) -> Order | OrderRow:
 
 
 def _to_response(order: Order | OrderRow, parked_reason: str) -> OrderOut:
+    if parked_reason and not is_staff():
+        parked_reason = PARKED_REASON
     return OrderOut.model_validate(order).model_copy(update={"parked_reason": parked_reason})

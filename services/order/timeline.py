@@ -3,7 +3,6 @@
 The framework adds the saga logs, a choreography's progress and the participants' audit trails.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -16,10 +15,6 @@ from order import domain
 from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
 
 NAIVE_ABANDONED = "the naive checkout stopped without a decision and will not resume"
-# The start of the saga log's description of an operator's action. The operator's name follows.
-OPERATOR_ACTION = re.compile(
-    r"(resumed|closed|\S+ skipped|\S+ signalled|outside call for .+? (retried|resolved as \S+)) by "
-)
 
 
 class _Progress(NamedTuple):
@@ -45,24 +40,6 @@ def build_timeline(order: Order, events: Sequence[RecordedEvent], now: datetime,
         waits_since=progress.since,
         entries=tuple(entries),
     )
-
-
-def hide_internal_details(timeline: Timeline) -> Timeline:
-    """Return a timeline as a customer may see it.
-
-    Operators' names and notes are free text that may mention other customers. The error of a failed attempt may name
-    internal addresses or quote the payment provider.
-    """
-
-    def hide(entry: TimelineEntry) -> TimelineEntry:
-        if action := OPERATOR_ACTION.match(entry.description):
-            return replace(entry, description=f"{action[0]}an operator", detail="")
-        is_error = entry.attempt or entry.kind is TimelineEntryKind.UNAVAILABLE
-        return replace(entry, detail="") if is_error else entry
-
-    # After the colon comes the last attempt's error, or the `parked_reason` that the order shows anyway.
-    waits_for = timeline.waits_for if timeline.state == "parked" else timeline.waits_for.partition(": ")[0]
-    return replace(timeline, waits_for=waits_for, entries=tuple(map(hide, timeline.entries)))
 
 
 def _was_rejected_at_once(order: Order, events: Sequence[RecordedEvent]) -> bool:

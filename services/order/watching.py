@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from dockyard import RecordedEvent
 from dockyard.auth import current_caller
 from dockyard.errors import OverloadedError
+from order.ownership import is_staff
+from order.redaction import hide_internal_message
 from order.service import orders, service
 
 RETRY_AFTER_SECONDS = 5.0
@@ -31,13 +33,15 @@ def stream_slot() -> Iterator[None]:
             del counts[caller_id]
 
 
-def follow_order(order_id: str, after_version: int) -> AsyncIterator[RecordedEvent]:
+async def follow_order(order_id: str, after_version: int) -> AsyncIterator[RecordedEvent]:
     """Follow an order until it is finished. Check the caller's access first.
 
     The iterator raises `TimeoutError` if the stream reaches its lifetime or the replica shuts down.
     """
-    lifetime_seconds = service.settings.watch_seconds
-    return orders.follow(order_id, lambda order: order.is_finished, lifetime_seconds, after_version=after_version)
+    lifetime_seconds, show_all = service.settings.watch_seconds, is_staff()
+    events = orders.follow(order_id, lambda order: order.is_finished, lifetime_seconds, after_version=after_version)
+    async for event in events:
+        yield event if show_all else hide_internal_message(event)
 
 
 def _too_many(message: str) -> OverloadedError:

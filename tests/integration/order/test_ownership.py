@@ -10,6 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from dockyard import DockyardError, InvalidRequestError
 from dockyard.grpc.client import call_unary
+from order.domain import Order
 from shop.order.v1 import order_pb2 as pb
 from shop.order.v1 import products_pb2, products_pb2_grpc
 from shop.scopes import ORDERS, PAYMENTS
@@ -174,3 +175,30 @@ async def test_only_products_are_read_without_a_token(api: OrderApi) -> None:
     assert (await api.rest.client.get("/v1/products/lamp")).status_code == 200
     stub = products_pb2_grpc.ProductServiceStub(api.channel)
     assert (await stub.GetProduct(products_pb2.GetProductRequest(sku="lamp"))).product.name == "Lamp"
+
+
+async def test_only_staff_see_the_text_of_internal_errors(orders: OrderHarness, api: OrderApi) -> None:
+    error, parked, rejected = "cannot connect to db7.internal", await orders.place(), await orders.place()
+    park = "UPDATE tracked_choreographies SET status = 'parked', parked_reason = $2 WHERE transaction_id = $1"
+    await orders.rows(park, parked, error)
+    async with orders.service.transaction() as tx:
+        order = await tx.load(Order, rejected)
+        order.abort_checkout("unavailable", error, tx.now)
+        order.close_unconfirmed("unavailable", error, tx.now)
+    await orders.project()
+
+    async def read_all(*user: str) -> list[str]:
+        paths = ["", f"/{parked}", f"/{parked}/timeline"]
+        paths += [f"/{rejected}/{view}" for view in ("history", "timeline", "events")]
+        responses = [await api.rest.client.get(f"/v1/orders{path}", headers=bearer(*user)) for path in paths]
+        stub = grpc_client(api, *user).stub
+        messages = [
+            await stub.GetOrder(pb.GetOrderRequest(order_id=parked)),
+            await stub.GetOrderHistory(pb.GetOrderHistoryRequest(order_id=rejected)),
+            [item async for item in stub.WatchOrder(pb.WatchOrderRequest(order_id=rejected))],
+        ]
+        return [*(response.raise_for_status().text for response in responses), *map(str, messages)]
+
+    assert [error in text for text in await read_all("ada")] == [False] * 9
+    assert [error in text for text in await read_all("olga", ORDERS)] == [True] * 9
+    assert (await api.rest.client.get(f"/v1/orders/{parked}")).json()["parked_reason"]

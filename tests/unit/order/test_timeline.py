@@ -4,9 +4,18 @@ from datetime import UTC, datetime
 
 from dockyard.saga import Timeline, TimelineEntry, TimelineEntryKind
 from dockyard.saga.log import LogRecord
-from dockyard.saga.log_entries import AnyLogEntry, ForceClosed, Resumed, Skipped, StepRejected
+from dockyard.saga.log_entries import (
+    AnyLogEntry,
+    ForceClosed,
+    Parked,
+    Resumed,
+    Skipped,
+    StepRejected,
+    TakenOver,
+    UndoDecided,
+)
 from dockyard.saga.timeline_entries import to_events
-from order.timeline import hide_internal_details
+from order.redaction import hide_internal_details
 
 
 def test_only_the_names_and_notes_of_operators_are_hidden() -> None:
@@ -52,3 +61,28 @@ def test_the_errors_of_failed_attempts_are_hidden() -> None:
         ("outside call for charge failed", 1),
         ("unavailable", 0),
     ]
+
+
+def test_the_errors_that_end_or_park_a_checkout_are_hidden() -> None:
+    at, error = datetime(2026, 1, 31, tzinfo=UTC), "cannot connect to 10.0.0.7:8443"
+    log: list[AnyLogEntry] = [
+        StepRejected("charge", "provider-rejected", error),
+        UndoDecided("charge", "unavailable", f"{error} again"),
+        TakenOver("10.0.0.7"),
+        Parked(error),
+    ]
+    entries = (
+        *to_events([LogRecord(seq, at, entry) for seq, entry in enumerate(log)]),
+        TimelineEntry(at, "payment", "charge abandoned", detail=error, kind=TimelineEntryKind.EFFECT),
+        TimelineEntry(at, "order", "published CheckoutAborted", detail=f"unavailable: {error}"),
+        TimelineEntry(at, "order", "OrderRejected", detail="out-of-stock: lamp: 2 left"),
+    )
+    waits_for = f"an operator: {error}"
+    timeline = Timeline(
+        transaction_id="ord_1", trace_id="", kind="checkout", state="parked", waits_for=waits_for, entries=entries
+    )
+
+    shown = hide_internal_details(timeline)
+
+    assert shown.waits_for == "an operator"
+    assert [entry.detail for entry in shown.entries] == [""] * 5 + ["unavailable", "out-of-stock: lamp: 2 left"]
