@@ -63,8 +63,10 @@ os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
 # An export that times out loses its spans, and a busy machine can exceed the default of 2 s.
 os.environ["OTEL_EXPORTER_OTLP_TIMEOUT"] = "30"
 
-# Most tests place all their orders as one customer. `tests.customer_limits` restores the defaults for the others.
+# Most tests send all their requests as one user. `tests.customer_limits` restores the defaults for the others.
 os.environ.update(SHOP.services["order"].to_environ(LIFTED_ORDER_LIMITS))
+for _service in SHOP.services.values():
+    os.environ.update(_service.to_environ({"rate_limit_per_10s": 100_000}))
 
 # By default Hypothesis fails an example that takes over 200 ms, and a test whose data is slow to generate.
 hypothesis.settings.register_profile("untimed", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])

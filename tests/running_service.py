@@ -104,6 +104,7 @@ async def run_service(
     """Run a service on the migrated database at `url`, such as `await make_database("x", service.migrations)`."""
     # The maximums, so that a slow machine changes no result.
     settings = {"batch_response_timeout_seconds": 10, "group_commit_timeout_seconds": 60} | settings
+    settings.setdefault("rate_limit_per_10s", 100_000)
     values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **AUTH_SETTINGS | settings)
     headers = bearer("ada", "staff", "operator")
     async with (

@@ -29,7 +29,9 @@ LOST_METRIC = "acknowledged additions lost"
 
 def _settings(nodes: Sequence[CassandraNode]) -> dict[str, object]:
     hosts = ",".join(node.address for node in nodes)
-    return {"cassandra_hosts": hosts, "cassandra_pinned": True, "rate_limit_edits_per_10s": 100_000}
+    # One customer has all carts and sends all requests.
+    limits = dict.fromkeys(("rate_limit_per_10s", "rate_limit_edits_per_10s", "carts_per_customer_max"), 100_000)
+    return {"cassandra_hosts": hosts, "cassandra_pinned": True, **limits}
 
 
 def with_cart_replicas(options: PlatformOptions, cluster: CassandraCluster) -> PlatformOptions:

@@ -14,6 +14,8 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 from dockyard import InvalidRequestError, Transaction
 from dockyard.errors import UnauthenticatedError
+from dockyard.resilience import RateLimitPolicy
+from dockyard.validation import IDEMPOTENCY_KEY
 from payment.handlers import charge
 from payment.models import Payment
 from payment.service import service
@@ -25,6 +27,10 @@ SIGNATURE_HEADER = APIKeyHeader(
     description="The signature of `webhook-id`, `webhook-timestamp` and the body, made with `PSP_WEBHOOK_SECRET`.",
     auto_error=False,
 )
+
+FORGERY_RATE = RateLimitPolicy("invalid webhooks", 100, 10)
+# Per webhook. A captured request can be repeated for five minutes.
+REDELIVERY_RATE = RateLimitPolicy("webhook deliveries", 20, 60)
 
 router = APIRouter(prefix="/v1/webhooks", tags=["webhooks"])
 
@@ -53,7 +59,9 @@ async def verify_webhook(request: Request, _: Annotated[str | None, Security(SIG
     try:
         Webhook(secret).verify(body, dict(request.headers), json_parse=False)
     except WebhookVerificationError as error:
-        raise UnauthenticatedError(f"the webhook is not valid: {error}", code="invalid-signature") from None
+        # Only failures count by address, so a stranger behind the same proxy cannot block the provider.
+        async with service.rate_limited(FORGERY_RATE, request.client.host if request.client else ""):
+            raise UnauthenticatedError(f"the webhook is not valid: {error}", code="invalid-signature") from None
     return body
 
 
@@ -64,7 +72,9 @@ async def receive_webhook(request: Request, body: Annotated[bytes, Security(veri
         changed = msgspec.json.decode(body, type=WebhookBody).data
     except msgspec.DecodeError as error:
         raise InvalidRequestError(f"the webhook is not about a charge: {error}") from None
-    await refresh_payment(RefreshPayment(ID.check("reference", changed.reference)), key=request.headers["webhook-id"])
+    webhook_id = IDEMPOTENCY_KEY.check("webhook-id", request.headers["webhook-id"])
+    async with service.rate_limited(REDELIVERY_RATE, webhook_id):
+        await refresh_payment(RefreshPayment(ID.check("reference", changed.reference)), key=webhook_id)
 
 
 @service.command()

@@ -31,8 +31,11 @@ async def authenticate(request: Request, required: SecurityScopes, _: Annotated[
     Raises:
         UnauthenticatedError: If the token is missing or invalid; becomes 401 with `WWW-Authenticate`.
         PermissionDeniedError: If it lacks a scope; becomes 403.
+        RateLimitedError: If the user exceeds the route's default rate limit, `RATE_LIMIT_PER_10S`; becomes 429.
     """
     caller = await identify(request)
+    if count_request := getattr(request.app.state, "count_request", None):
+        await count_request(request, caller, is_scoped=bool(required.scopes))
     caller.require(*required.scopes)
     return caller
 

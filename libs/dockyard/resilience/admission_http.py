@@ -20,9 +20,10 @@ from dockyard.http.app import idempotency_key
 from dockyard.http.normalisation import route_path
 from dockyard.http.problem_details import IDEMPOTENCY_KEY, to_problem_response
 from dockyard.resilience.admission import AdmissionController, ReplayCheck, ReplayCheckBudget
+from dockyard.resilience.default_rate_limit import DefaultRateLimit, release_default_quota
 from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.resilience.rate_limiter import RateLimiter
-from dockyard.runtime.caller import ClientKey
+from dockyard.runtime.caller import Caller, ClientKey
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_context import Priority, current_request, record_command_replays, set_request_context
 from dockyard.telemetry import metrics
@@ -30,6 +31,7 @@ from dockyard.telemetry import metrics
 # The limits of the controller that `admit` uses if the service declares none.
 DEFAULT_CAPACITY = 256
 DEFAULT_LATENCY_SECONDS_MAX = 2.5
+_IS_COUNTED = "dockyard.is_counted"
 
 Dependency = Callable[..., Awaitable[None]]
 RateLimit = str | RateLimitPolicy
@@ -54,6 +56,7 @@ async def use_quota(
     if limiter is None:
         raise RuntimeError("rate_limit needs a rate limiter: use it on the app of a running Service")
     policy = RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy
+    await release_default_quota(client)
     decision = await limiter.acquire(policy, client)
     headers = dict(decision.headers)
 
@@ -74,6 +77,14 @@ async def use_quota(
                 if replays and all(replays) and await may_replay():
                     await limiter.release(policy, client)
                     headers.update(decision.released().headers)
+
+
+async def count_by_default(limit: DefaultRateLimit, request: Request, caller: Caller, *, is_scoped: bool) -> None:
+    """Count a request against its route's default rate limit, once, although it may be authenticated several times."""
+    if not request.scope.get(_IS_COUNTED):
+        request.scope[_IS_COUNTED] = True
+        operation = f"{request.method} {request.scope['route'].path}"
+        await limit.count(caller, operation, is_scoped=is_scoped, is_replay=_create_replay_check(request))
 
 
 def _create_replay_check(request: Request) -> ReplayCheck | None:
@@ -138,6 +149,8 @@ def rate_limit(
     Uses GCRA (ITU-T I.371) in one Redis script, so the limit is shared by all replicas. It is per process if the
     service has no Redis, or while Redis is unavailable. As with any FastAPI dependency, the headers are not added to a
     `Response` object that a route returns itself. In a gRPC servicer, use `Service.rate_limited`.
+
+    With the default `key`, it replaces the default rate limit of an authenticated route, `RATE_LIMIT_PER_10S`.
 
     A replay of a command, with the same `Idempotency-Key` and request, counts against a separate quota that is ten
     times as large. It gets its stored response even if the client has no quota left for new requests. The whole route

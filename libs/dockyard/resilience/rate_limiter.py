@@ -70,7 +70,8 @@ class LocalRateLimiter:
         now_us, key = round(self._clock.monotonic() * MICROSECONDS_PER_SECOND), (policy.name, client)
         decision = decide(policy, self._arrivals_us.pop(key, now_us), now_us)
         self._arrivals_us[key] = now_us + decision.reset_us
-        if len(self._arrivals_us) > LOCAL_CLIENTS_MAX:
+        # A client whose arrival time has passed has its whole quota, like an unknown one.
+        while len(self._arrivals_us) > LOCAL_CLIENTS_MAX or next(iter(self._arrivals_us.values())) < now_us:
             self._arrivals_us.popitem(last=False)
         return decision
 

@@ -10,7 +10,7 @@ never inherits the deadline of its action. See docs/patterns.md and ADR 21.
 
 import math
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import IntEnum
@@ -61,6 +61,7 @@ class RequestContext(msgspec.Struct, frozen=True):
         attempt: 1 for the first attempt, and higher for retries.
         client: The state of the client's connection.
         caller: The authenticated user or service, or None. It is not propagated to other services.
+        release_default_quota: Undoes the count against the default rate limit, or is None. For the framework's use.
     """
 
     deadline: float = math.inf
@@ -68,6 +69,7 @@ class RequestContext(msgspec.Struct, frozen=True):
     attempt: int = 1
     client: ClientDisconnectFlag = _ALWAYS_CONNECTED
     caller: Caller | None = None
+    release_default_quota: Callable[[], Awaitable[None]] | None = None
 
     @property
     def remaining_seconds(self) -> float:

@@ -236,6 +236,13 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="Comma-separated origins that may call the REST API from a browser, such as"
         " `https://app.example`. If empty, CORS is disabled.",
     )
+    rate_limit_per_10s: int = Field(
+        default=300,
+        ge=1,
+        le=100_000,
+        description="Default rate limit: requests in ten seconds by one user to one route or gRPC method of one"
+        " replica. It is ten times as high where a scope is required. A route's own rate limit replaces it.",
+    )
     http_body_timeout_seconds: float = Field(
         default=30,
         gt=0,

@@ -57,10 +57,12 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, 
 from dockyard.resilience.admission import AdmissionController, ReplayCheck
 from dockyard.resilience.admission_http import (
     RateLimit,
+    count_by_default,
     get_admission_controller,
     install_early_rejection,
     use_quota,
 )
+from dockyard.resilience.default_rate_limit import DefaultRateLimit
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.runtime.background_tasks import BackgroundTask
@@ -755,7 +757,8 @@ class Service(Generic[S]):
             )
 
     def _create_grpc_apis(self, context: ServiceContext) -> GrpcApis:
-        return GrpcApis(self._servicers, context.settings, self.app.state.token_verifier)
+        verifier, rate_limit = self.app.state.token_verifier, context.get(_create_default_rate_limit)
+        return GrpcApis(self._servicers, context.settings, verifier, rate_limit)
 
     async def _reset_load_protection(self, context: ServiceContext) -> None:
         """Give a new run its own rate limiter and admission controller."""
@@ -765,6 +768,8 @@ class Service(Generic[S]):
                 open_rate_limiter(settings.redis_url, settings.redis_namespace, self.name, context.clock)
             )
         self.app.state.rate_limiter = self.admin_app.state.rate_limiter = limiter or LocalRateLimiter(context.clock)
+        count_request = partial(count_by_default, context.get(_create_default_rate_limit))
+        self.app.state.count_request = self.admin_app.state.count_request = count_request
         self.app.state.admission_controller = None
         self.app.state.is_request_recorded = partial(is_request_recorded, context)
 
@@ -772,6 +777,11 @@ class Service(Generic[S]):
         for check in self._readiness_checks:
             check()
         await self.context.database.ping()
+
+
+def _create_default_rate_limit(context: ServiceContext) -> DefaultRateLimit:
+    limiter = context.safeguards.rate_limiter or LocalRateLimiter(context.clock)
+    return DefaultRateLimit(limiter, context.settings.rate_limit_per_10s)
 
 
 async def _call(task: BackgroundTask) -> None:

@@ -150,6 +150,7 @@ async def open_orders(
     with closed_port() as port:
         defaults: dict[str, Any] = {
             **LIFTED_ORDER_LIMITS,
+            "rate_limit_per_10s": 100_000,
             "auth_development_key": ISSUER.public_key,
             "database_url": url,
             "http_port": 1,
