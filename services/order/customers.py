@@ -1,7 +1,7 @@
 """The limits on each customer's unfinished and failed orders, which hold stock without paying for it. See ADR 76.
 
 A customer's row lists the orders that were unfinished when it was last written. The next transaction that locks the row
-looks up what became of them in the event store. Deciding an order therefore needs neither a write nor this lock.
+looks up their latest events in the event store. Deciding an order therefore needs neither a write nor this lock.
 """
 
 from collections.abc import Collection, Sequence
@@ -17,7 +17,8 @@ from dockyard.db import Connection, text_arrays
 from order.domain import Order
 from order.service import service
 
-FAILURE_WINDOW = timedelta(hours=1)
+# How long a failure counts. An order that has waited for 3-D Secure has held its stock for minutes, not milliseconds.
+FAILURE_WINDOW, WAITED_FAILURE_WINDOW = timedelta(hours=1), timedelta(hours=24)
 UNFINISHED_RETRY_AFTER_SECONDS = 1.0
 # The events after which an order needs no more work, unless its customer cancels it.
 FINISHING_EVENTS = frozenset({"OrderConfirmed", "OrderShipped", "CancelRejected", "OrderRejected", "OrderCancelled"})
@@ -37,9 +38,6 @@ FAILURE_REASONS = frozenset(
 # Creates or locks rows, in id order to prevent deadlocks, and returns the latest event of each listed order. After a
 # wait for a lock, the row is newer than the snapshot of the events. An order then has no event from its listed version
 # on, and counts as unfinished.
-#
-# Any rejection counts as a failure if the order has waited for its customer, or if it is a TCC order, which tries the
-# card even if there is no stock.
 LOCK_CUSTOMERS = text(
     """
     WITH locked AS (
@@ -47,25 +45,29 @@ LOCK_CUSTOMERS = text(
         ON CONFLICT (customer_id) DO UPDATE SET open_orders = customers.open_orders
         RETURNING *
     )
-    SELECT customer_id, failure_times, order_id, listed.version::int, type, recorded_at, data->>'reason' AS reason,
-           type = 'OrderRejected' AND EXISTS (
-               SELECT FROM events WHERE stream_id = order_id AND stream_type = 'Order'
-                  AND (type = 'PaymentConfirmationRequested' OR data->>'coordination' = 'tcc')) AS has_tried_card
+    SELECT customer_id, failure_expiries, order_id, listed.version::int, type, recorded_at, data->>'reason' AS reason,
+           has_waited, is_tcc
       FROM locked
       LEFT JOIN LATERAL jsonb_each_text(open_orders) AS listed (order_id, version) ON true
       LEFT JOIN LATERAL (
            SELECT type, recorded_at, data FROM events
             WHERE stream_id = order_id AND stream_type = 'Order' AND events.version >= listed.version::int
             ORDER BY events.version DESC LIMIT 1) AS latest ON true
+      LEFT JOIN LATERAL (
+           SELECT bool_or(type = 'PaymentConfirmationRequested') AS has_waited,
+                  bool_or(data->>'coordination' = 'tcc') AS is_tcc
+             FROM events WHERE stream_id = order_id AND stream_type = 'Order'
+              AND latest.type IN ('OrderRejected', 'OrderCancelled')) AS failed ON true
     """
 ).bindparams(*text_arrays("customer_ids"))
 
 SAVE_CUSTOMERS = text(
     """
-    INSERT INTO customers (customer_id, open_orders, failure_times)
+    INSERT INTO customers (customer_id, open_orders, failure_expiries)
     SELECT * FROM json_to_recordset(CAST(CAST(:customers AS text) AS json))
-               AS saved (customer_id text, open_orders jsonb, failure_times timestamptz[])
-    ON CONFLICT (customer_id) DO UPDATE SET open_orders = excluded.open_orders, failure_times = excluded.failure_times
+               AS saved (customer_id text, open_orders jsonb, failure_expiries timestamptz[])
+    ON CONFLICT (customer_id) DO UPDATE
+       SET open_orders = excluded.open_orders, failure_expiries = excluded.failure_expiries
     """
 )
 
@@ -92,25 +94,25 @@ class Customer:
 
     Attributes:
         open_orders: By id, the version from which each unfinished order is followed.
-        failure_times: When orders have failed or were cancelled.
+        failure_expiries: For each failed or cancelled order, when it stops counting.
     """
 
     customer_id: str
     open_orders: dict[str, int] = field(default_factory=dict)
-    failure_times: list[datetime] = field(default_factory=list)
+    failure_expiries: list[datetime] = field(default_factory=list)
 
     def check_limits(self, now: datetime) -> None:
         """Raise `CustomerLimitError` if the customer may not place another order now."""
         unfinished_max, failed_max = service.settings.unfinished_orders_max, service.settings.failed_orders_per_hour_max
-        self.failure_times = sorted(time for time in self.failure_times if time > now - FAILURE_WINDOW)
-        if len(self.failure_times) >= failed_max:
+        self.failure_expiries = sorted(time for time in self.failure_expiries if time > now)
+        if len(self.failure_expiries) >= failed_max:
             raise CustomerLimitError(
-                f"{failed_max} of your orders have failed or were cancelled within an hour; try again later",
+                f"{failed_max} of your orders have failed or were cancelled recently; try again later",
                 code="too-many-failed-orders",
-                retry_after_seconds=(self.failure_times[-failed_max] + FAILURE_WINDOW - now).total_seconds(),
+                retry_after_seconds=(self.failure_expiries[-failed_max] - now).total_seconds(),
             )
         # Each unfinished order may still fail.
-        if len(self.open_orders) >= min(unfinished_max, failed_max - len(self.failure_times)):
+        if len(self.open_orders) >= min(unfinished_max, failed_max - len(self.failure_expiries)):
             raise CustomerLimitError(
                 f"you have {len(self.open_orders)} unfinished orders; confirm their payments, or wait until one ends",
                 code="too-many-unfinished-orders",
@@ -129,7 +131,7 @@ async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None
     if missing := [*{*customer_ids} - locked.keys()]:
         for row in await tx.connection.execute(LOCK_CUSTOMERS, {"customer_ids": missing}):
             if row["customer_id"] not in locked:
-                locked[row["customer_id"]] = Customer(row["customer_id"], failure_times=row["failure_times"])
+                locked[row["customer_id"]] = Customer(row["customer_id"], failure_expiries=row["failure_expiries"])
             _count_order(locked[row["customer_id"]], row)
 
 
@@ -160,8 +162,11 @@ def _count_order(customer: Customer, row: Any) -> None:
         return
     if row["type"] not in FINISHING_EVENTS:
         customer.open_orders[row["order_id"]] = row["version"]
-    elif row["type"] == "OrderCancelled" or row["has_tried_card"] or row["reason"] in FAILURE_REASONS:
-        customer.failure_times.append(row["recorded_at"])
+    elif row["has_waited"]:
+        customer.failure_expiries.append(row["recorded_at"] + WAITED_FAILURE_WINDOW)
+    # TCC tries the card even if there is no stock, so any rejection counts.
+    elif row["type"] == "OrderCancelled" or row["is_tcc"] or row["reason"] in FAILURE_REASONS:
+        customer.failure_expiries.append(row["recorded_at"] + FAILURE_WINDOW)
 
 
 async def _save(connection: Connection, changed: Sequence[Customer]) -> None:

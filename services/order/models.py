@@ -51,7 +51,7 @@ class CustomerRow(Base):
 
     customer_id: Mapped[str] = mapped_column(primary_key=True)
     open_orders: Mapped[dict[str, int]] = mapped_column(JSONB, server_default="{}")
-    failure_times: Mapped[list[datetime]] = mapped_column(ARRAY(DateTime(timezone=True)), server_default="{}")
+    failure_expiries: Mapped[list[datetime]] = mapped_column(ARRAY(DateTime(timezone=True)), server_default="{}")
 
 
 class Product(Base):

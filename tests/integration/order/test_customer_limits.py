@@ -69,7 +69,7 @@ async def test_a_replay_is_answered_and_a_refused_key_stays_free(orders: OrderHa
         assert (await api.grpc.place("sixth")).status == "pending"
 
 
-async def test_every_kind_of_failure_counts_for_an_hour(orders: OrderHarness) -> None:
+async def test_every_kind_of_failure_counts_until_it_expires(orders: OrderHarness) -> None:
     for reason in ("card-declined", "insufficient-funds", "unknown-card", "confirmation-required", "zone-not-served"):
         await reject(orders, await orders.place(), reason)
     await reject(orders, await orders.place(), "checkout-timed-out", after_wait=True)
@@ -92,8 +92,15 @@ async def test_every_kind_of_failure_counts_for_an_hour(orders: OrderHarness) ->
     assert 1800 < int(refused.headers["Retry-After"]) <= 3600
     await orders.place(customer_id="grace")
 
-    await orders.rows("UPDATE customers SET failure_times[1] = failure_times[1] - $1::interval", timedelta(hours=1))
-    assert await try_to_place(orders, 2) == ["done", UNFINISHED]
+    async def let_pass(hours: int) -> object:
+        """Age the failures, and count those that are left after the next order."""
+        aged = "ARRAY(SELECT unnest(failure_expiries) - $1::interval)"
+        await orders.rows(f"UPDATE customers SET failure_expiries = {aged}", timedelta(hours=hours))  # noqa: S608
+        await orders.place()
+        return await orders.rows("SELECT cardinality(failure_expiries) FROM customers WHERE customer_id = 'ada'")
+
+    # The first hour leaves the order that has waited, and the last two, which were not yet in the row.
+    assert [await let_pass(hours) for hours in (1, 22, 1)] == [[(3,)], [(1,)], [(0,)]]
 
 
 async def test_rejections_that_the_customer_did_not_cause_do_not_count(orders: OrderHarness) -> None:

@@ -9,7 +9,7 @@ CREATE_TABLE = """
     CREATE TABLE customers (
         customer_id text COLLATE "C" PRIMARY KEY,
         open_orders jsonb NOT NULL DEFAULT '{}',
-        failure_times timestamptz[] NOT NULL DEFAULT '{}'
+        failure_expiries timestamptz[] NOT NULL DEFAULT '{}'
     ) WITH (fillfactor = 70)
 """
 LIST_UNFINISHED_ORDERS = """
