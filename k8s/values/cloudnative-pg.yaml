@@ -19,8 +19,6 @@ services:
   order:
     hosts: [order.example.com]
     grpcHosts: [grpc.example.com]
-    # A customer could use two-phase commit to lock a product for other customers.
-    settings: {ALLOW_TWO_PHASE: "false"}
   # Every service that has hosts gets a route. Replace these with [] to keep a service private.
   inventory: {hosts: [inventory.example.com]}
   payment: {hosts: [payment.example.com]}

@@ -100,8 +100,11 @@ def _check_coordination(coordination: str) -> None:
             "`dockyard up --set order.allow_naive=true` or the setting ALLOW_NAIVE allows them",
             code="naive-not-allowed",
         )
-    if coordination == TWO_PHASE and not service.settings.allow_two_phase:
-        raise InvalidRequestError("two-phase checkouts are not allowed here", code="twophase-not-allowed")
+    if coordination == TWO_PHASE and not service.settings.is_two_phase_allowed:
+        raise InvalidRequestError(
+            "two-phase checkouts lock products and are not allowed here: the setting ALLOW_TWO_PHASE allows them",
+            code="twophase-not-allowed",
+        )
 
 
 async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> CallResult[OrderVersion]:

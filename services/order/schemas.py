@@ -30,7 +30,9 @@ class OrderIn(RequestBody):
     card_token: CardToken
     ship_to: AddressIn = Field(description="The delivery address.")
     coordination: Coordination = Field(
-        default=ORCHESTRATED, description="The protocol that coordinates the checkout. `naive` is disabled by default."
+        default=ORCHESTRATED,
+        description="The protocol that coordinates the checkout. By default, `naive` is disabled, and"
+        " `twophase` is allowed only in development.",
     )
 
 
@@ -74,7 +76,8 @@ class PaymentConfirmationOut(ResponseBody):
 class OrderOut(ResponseBody):
     """Response body with the state of an order.
 
-    `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator.
+    `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator;
+    only staff see its details.
     `payment_confirmation` is set while a pending order waits for its customer.
     """
 

@@ -49,7 +49,8 @@ class OrderSettings(ServiceSettings):
         default=10,
         ge=1,
         le=100_000,
-        description="Maximum number of a customer's orders that are declined, abandoned or cancelled in one hour.",
+        description="Maximum number of a customer's orders that are declined, abandoned or cancelled in one hour. One"
+        " that has waited for 3-D Secure counts for 24 hours.",
     )
     waiting_quantity_max: int = Field(
         default=10,
@@ -87,14 +88,18 @@ class OrderSettings(ServiceSettings):
         le=10_000,
         description="Maximum number of open streams of order events per user and replica.",
     )
-    allow_two_phase: bool = Field(
-        default=True,
+    allow_two_phase: bool | None = Field(
+        default=None,
         description="Accept orders in `twophase` mode, with which a customer's slow card locks the order's products for"
-        " other customers. Disable it if customers are not trusted.",
+        " other customers. If unset, they are accepted only in development, that is with `AUTH_DEVELOPMENT_KEY`.",
     )
     allow_naive: bool = Field(
         default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."
     )
+
+    @property
+    def is_two_phase_allowed(self) -> bool:
+        return bool(self.auth_development_key) if self.allow_two_phase is None else self.allow_two_phase
 
 
 service = Service(

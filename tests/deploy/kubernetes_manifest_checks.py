@@ -440,8 +440,6 @@ def test_the_chart_has_the_same_objects_as_the_overlays(tree: Path, project: Sys
 
     image = {"repository": kustomization["images"][0]["newName"], "tag": kustomization["images"][0]["newTag"]}
     values = DEVELOPMENT if name == "dev" else PRODUCTION | {"image": image, "autoscaling": {"enabled": True}}
-    if overlay == "prod":
-        values = values | {"services": {"order": {"settings": {"ALLOW_TWO_PHASE": "false"}}}}
     objects = render_chart(k8s, values, kustomization["namespace"])
     assert (
         comparable_objects([item for item in objects if not item["metadata"]["name"].startswith("helm-")]) == expected

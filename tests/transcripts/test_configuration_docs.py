@@ -51,7 +51,7 @@ def _table(title: str, fields: Mapping[str, FieldInfo]) -> str:
 
 def _row(name: str, field: FieldInfo) -> str:
     assert field.description, f"{name} has no description"
-    value = "" if field.is_required() else _format_value(field.default)
+    value = "" if field.is_required() or field.default is None else _format_value(field.default)
     default = " **Required.**" if field.is_required() else value and f" Default: `{value}`."
     bounds = " to ".join(_bounds(field))
     return f"| `{name.upper()}` | {field.description}{default}{bounds and f' Range: {bounds}.'} |"

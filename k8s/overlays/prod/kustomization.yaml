@@ -16,5 +16,3 @@ configMapGenerator:
       - AUTH_ISSUER=REPLACE_WITH_YOUR_ISSUER_URL
       - AUTH_AUDIENCE=dockyard
   - {name: observability, literals: ["otlp_endpoint=http://collector.observability:4317"]}
-  # A customer could use two-phase commit to lock a product for other customers.
-  - {name: order, behavior: merge, literals: [DOCKYARD_ORDER_ALLOW_TWO_PHASE=false]}

@@ -61,6 +61,7 @@ class NewService:
             "grpc": self.grpc,
             "api": api,
             "participant": self.participant,
+            "has_two_phase": self.role == COORDINATOR and bool(self.participant),
             "contracts": system.contracts,
         }
         return {package / "__init__.py": ""} | {path: render(name, **values) for path, name in templates.items()}

@@ -1,5 +1,7 @@
 """Tests of `dockyard new` that run no generated service. tests/examples/generator_checks.py runs them."""
 
+import asyncio
+import os
 import shutil
 import subprocess
 import sys
@@ -16,11 +18,28 @@ from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
 from dockyard_cli.system import SNAPSHOT_FILE_NAME, System
 from tests.architecture.source_files import ROOT
+from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import copy_travel
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
 
 LOYALTY = NewService("loyalty", PARTICIPANT)
 GIT_URL = "git+ssh://git@git.example/dockyard.git@v1#subdirectory=libs"
+REQUEST_TWO_PHASE = """
+import asyncio, sys
+from bookings.handlers import NewBooking, start_booking
+from bookings.main import service
+from tests.running_service import describe, run_service, together
+
+async def main():
+    new = NewBooking(owner="ada", item="room", quantity=1, protocol="twophase")
+    production = {"auth_development_key": "", "auth_issuer": "https://127.0.0.1:1"}
+    peers = {"peers": {"capacity": "127.0.0.1:1"}, "peer_secrets": {"capacity": "s" * 32}}
+    for settings in ({}, {"allow_two_phase": True}):
+        async with run_service(service, sys.argv[1], **production, **peers, **settings):
+            print(describe(*await together(start_booking(new))))
+
+asyncio.run(main())
+"""
 
 
 @pytest.fixture(scope="module")
@@ -170,3 +189,13 @@ def test_vendor_refuses_a_system_that_was_not_generated(tmp_path: Path) -> None:
     with pytest.raises(GeneratorError, match="does not install the framework"):
         vendor_framework(tmp_path)
     assert snapshot(tmp_path) == {}
+
+
+async def test_two_phase_commit_must_be_switched_on_outside_development(
+    pristine: Path, make_database: DatabaseFactory
+) -> None:
+    url = await make_database("bookings", pristine / "services/bookings/migrations")
+    environ = os.environ | {"PYTHONPATH": os.pathsep.join([str(pristine / "services"), str(ROOT)])}
+    command = [sys.executable, "-c", REQUEST_TWO_PHASE, url]
+    printed = await asyncio.to_thread(subprocess.check_output, command, env=environ, text=True, cwd=ROOT)
+    assert printed.split() == ["invalid-request", "done"]

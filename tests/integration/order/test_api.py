@@ -18,7 +18,8 @@ from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.stream_partitioning import published_streams
 from dockyard.resilience import admission
 from order import admission as order_admission
-from order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
+from order import handlers
+from order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE, Address, OrderLine, OrderRequest
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
@@ -29,7 +30,8 @@ from tests.integration.edge.servers import HTTP_OPTIONS
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import MIGRATIONS, open_orders
 from tests.redis_namespace import NAMESPACE
-from tests.signed_in import sign_in
+from tests.running_service import describe, together
+from tests.signed_in import called_by, sign_in
 from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -77,6 +79,17 @@ async def test_two_phase_orders_can_be_disabled(url: str) -> None:
     async with serve_order_service(url, allow_two_phase=False) as (http, _):
         assert (await post_order(http, "twophase")).json()["code"] == "twophase-not-allowed"
         assert (await post_order(http, "tcc")).status_code == 202
+
+
+@pytest.mark.parametrize(("settings", "code"), [({}, "twophase-not-allowed"), ({"allow_two_phase": True}, "done")])
+async def test_two_phase_orders_must_be_switched_on_outside_development(
+    url: str, settings: dict[str, Any], code: str
+) -> None:
+    request = OrderRequest("ada", (OrderLine("lamp", 1),), Address(**ADDRESS), TWO_PHASE)
+    async with open_orders(url, auth_development_key="", auth_issuer="https://127.0.0.1:1", **settings):
+        with called_by("ada"):
+            (outcome,) = await together(handlers.place(request, "tok_ok", "key", 0))
+    assert describe(outcome) == code
 
 
 async def test_naive_orders_are_rejected_unless_allowed(url: str) -> None:
