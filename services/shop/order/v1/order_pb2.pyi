@@ -95,7 +95,7 @@ class Order(_message.Message):
     coordination: _builtins.str
     version: _builtins.int
     parked_reason: _builtins.str
-    """Set if the coordinator has stopped retrying and the order needs an operator."""
+    """Set if the coordinator has stopped retrying and the order needs an operator. Only staff see the details."""
     @_builtins.property
     def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___PricedLine]: ...
     @_builtins.property
