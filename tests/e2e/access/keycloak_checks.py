@@ -3,6 +3,7 @@
 Keycloak needs Java and Maven, and takes a minute to start, so the stage `keycloak` runs this file.
 """
 
+import base64
 import hashlib
 import html
 import json
@@ -31,7 +32,7 @@ from tests.e2e.platform_client import PlatformClient
 
 VERSION, SHA256 = "26.7.3", "77657f30b7e90d70f727712ce1c967f430fd6a5e9f458d32d8c6df0635345f47"
 REALM_FILE = Path(__file__).parents[3] / "deploy" / "keycloak" / "realm.json"
-USERS = {"ada": [], "grace": ["staff", "operator:read"]}
+USERS = {"ada": [], "grace": ["staff", "operator:read"], "root": ["staff", "operator"]}
 PASSWORD = secrets.token_urlsafe()
 COOLDOWN_SECONDS = 2
 
@@ -50,7 +51,7 @@ def install(directory: Path) -> Path:
 
 
 class Keycloak:
-    """A Keycloak server with the documented realm, plus two users and a client that may use their passwords."""
+    """A Keycloak server with the documented realm, plus users, whose passwords its clients may use."""
 
     def __init__(self, home: Path) -> None:
         self.running = ExitStack()
@@ -60,7 +61,8 @@ class Keycloak:
 
     def start(self) -> None:
         realm = json.loads(REALM_FILE.read_text())
-        realm["clients"][0]["directAccessGrantsEnabled"] = True
+        for client in realm["clients"]:
+            client["directAccessGrantsEnabled"] = True
         credentials = [{"type": "password", "value": PASSWORD}]
         realm["users"] = [
             {"username": name, "email": f"{name}@example.com", "firstName": name, "lastName": name}
@@ -84,15 +86,21 @@ class Keycloak:
     def sign_in(
         self, user: str, client: str = "storefront", realm: str = "shop", kind: str = "access"
     ) -> dict[str, str]:
-        form = {
-            "grant_type": "password",
-            "client_id": client,
-            "username": user,
-            "password": PASSWORD,
-            "scope": "openid",
-        }
-        tokens = self._http.post(f"/realms/{realm}/protocol/openid-connect/token", data=form).raise_for_status().json()
+        tokens = self.request_tokens(user, client, "openid", realm).raise_for_status().json()
         return {"authorization": f"Bearer {tokens[f'{kind}_token']}"}
+
+    def request_tokens(self, user: str, client: str, scope: str, realm: str = "shop") -> httpx.Response:
+        form = {"grant_type": "password", "client_id": client, "username": user, "password": PASSWORD, "scope": scope}
+        return self._http.post(f"/realms/{realm}/protocol/openid-connect/token", data=form)
+
+    def open_all_clients(self) -> list[str]:
+        """Let every public client, including Keycloak's own, use passwords, and return their ids."""
+        path, admin = "/admin/realms/shop/clients", self.sign_in("admin", "admin-cli", "master")
+        clients = [client for client in self._http.get(path, headers=admin).json() if client["publicClient"]]
+        for client in clients:
+            opened = client | {"directAccessGrantsEnabled": True}
+            self._http.put(f"{path}/{client['id']}", json=opened, headers=admin).raise_for_status()
+        return [client["clientId"] for client in clients]
 
     def rotate_key(self) -> None:
         """Publish a new key, and sign with it from one cooldown later."""
@@ -133,6 +141,31 @@ def shop(start_platform: PlatformFactory, keycloak: Keycloak) -> Iterator[Platfo
         shop.close()
 
 
+def read_scopes(tokens: httpx.Response) -> set[str]:
+    """Return the shop's scopes that an access token has, in the documented claim or in the default one."""
+    claims = json.loads(base64.urlsafe_b64decode(tokens.raise_for_status().json()["access_token"].split(".")[1] + "=="))
+    if "dockyard" not in claims.get("aud", ()):
+        return set()
+    names = [*claims.get("realm_access", {}).get("roles", ()), *claims["scope"].split()]
+    return {name for name in names if name.startswith(("staff", "operator"))}
+
+
+def test_a_client_gets_only_the_scopes_of_its_purpose_and_a_customer_gets_none(keycloak: Keycloak) -> None:
+    clients, optional = keycloak.open_all_clients(), "openid roles microprofile-jwt"
+    assert {"storefront", "admin-cli", "account-console"} < {*clients}
+
+    def list_grants(user: str) -> dict[str, set[str]]:
+        grants = {client: read_scopes(keycloak.request_tokens(user, client, optional)) for client in clients}
+        return {client: scopes for client, scopes in grants.items() if scopes}
+
+    assert list_grants("ada") == {}
+    assert list_grants("root") == {"back-office": {"staff"}, "console": {"operator"}}
+    for client in clients:
+        assert keycloak.request_tokens("ada", client, "openid operator").json()["error"] == "invalid_scope"
+    registration = httpx.post(f"{keycloak.issuer}/clients-registrations/default", json={"clientId": "own"}, timeout=60)
+    assert registration.status_code == 403
+
+
 def test_keycloak_tokens_work_through_a_key_rotation_and_an_outage(
     shop: PlatformClient, keycloak: Keycloak, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -140,7 +173,7 @@ def test_keycloak_tokens_work_through_a_key_rotation_and_an_outage(
         return shop.get("order", "/v1/orders", **headers).status_code
 
     development = {"authorization": f"Bearer {shop.platform.issuer.issue('ada')}"}
-    ada, grace = keycloak.sign_in("ada"), keycloak.sign_in("grace")
+    ada, grace = keycloak.sign_in("ada"), keycloak.sign_in("grace", "back-office")
     monkeypatch.setenv("DOCKYARD_TOKEN", grace["authorization"].removeprefix("Bearer "))
     shop.open()
     order = shop.post("order", "/v1/orders", shop.body(), prefer="wait=30", **ada).json()
@@ -148,7 +181,8 @@ def test_keycloak_tokens_work_through_a_key_rotation_and_an_outage(
     assert shop.get("payment", f"/v1/accounts/{order['customer_id']}", **ada).json()["charged"] == order["total"]
     assert [shop.get("inventory", "/v1/products", **who).status_code for who in (ada, grace)] == [403, 200]
     other_client, id_token = keycloak.sign_in("ada", "admin-cli"), keycloak.sign_in("ada", kind="id")
-    assert [list_orders(who) for who in (development, other_client, id_token)] == [401, 401, 401]
+    refresh_token = keycloak.sign_in("ada", kind="refresh")
+    assert [list_orders(who) for who in (development, other_client, id_token, refresh_token)] == [401] * 4
 
     is_rotated = Event()
 
