@@ -9,6 +9,7 @@
 # - A request is retried on another replica only if no replica has received it.
 # - Responses have no time limit and are not buffered, so that they can be streams.
 # - X-Forwarded-For is replaced, because the services trust it.
+# - Only requests that fail in the gateway are logged, and without their URL, whose path or query may be a credential.
 
 overload_manager:
   resource_monitors:
@@ -51,7 +52,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] order-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -113,7 +118,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] payment-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -175,7 +184,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] inventory-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -237,7 +250,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] shipping-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -299,7 +316,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] cart-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -361,7 +382,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] psp-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -409,7 +434,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] console-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}

@@ -9,6 +9,7 @@
 # - A request is retried on another replica only if no replica has received it.
 # - Responses have no time limit and are not buffered, so that they can be streams.
 # - X-Forwarded-For is replaced, because the services trust it.
+# - Only requests that fail in the gateway are logged, and without their URL, whose path or query may be a credential.
 
 overload_manager:
   resource_monitors:
@@ -51,7 +52,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] order-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -99,7 +104,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] order-grpc %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -140,7 +149,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] payment-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -188,7 +201,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] payment-grpc %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -229,7 +246,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] inventory-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -277,7 +298,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] inventory-grpc %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -318,7 +343,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] shipping-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -366,7 +395,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] shipping-grpc %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -407,7 +440,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] cart-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -455,7 +492,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] cart-grpc %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -496,7 +537,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] psp-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
@@ -544,7 +589,11 @@ static_resources:
                 common_http_protocol_options: {idle_timeout: 60s}
                 access_log:
                   - filter: {response_flag_filter: {}}
-                    typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] console-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
                 route_config:
                   request_headers_to_add:
                     - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}

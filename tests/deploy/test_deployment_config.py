@@ -130,6 +130,16 @@ def test_only_the_gateway_publishes_ports_of_services() -> None:
 
 
 @pytest.mark.parametrize("file", ["envoy.yaml", "envoy-tls.yaml"])
+def test_the_gateway_logs_no_url_and_no_header(file: str) -> None:
+    """Envoy's default format has the path and the query, where sign-in links and confirmation pages have a secret."""
+    (config,) = load_yaml(f"deploy/gateway/{file}")
+    filters = [listener["filter_chains"][0]["filters"][0] for listener in config["static_resources"]["listeners"]]
+    logs = [log["typed_config"] for item in filters for log in item["typed_config"].get("access_log", ())]
+    formats = " ".join(log["log_format"]["text_format_source"]["inline_string"] for log in logs)
+    assert set(re.findall(r"%((?:REQ|PATH|QUERY)[^%]*)%", formats)) == {"REQ(:METHOD)"}
+
+
+@pytest.mark.parametrize("file", ["envoy.yaml", "envoy-tls.yaml"])
 def test_the_gateway_routes_only_public_ports_to_every_replica(file: str) -> None:
     (config,) = load_yaml(f"deploy/gateway/{file}")
     clusters = config["static_resources"]["clusters"]

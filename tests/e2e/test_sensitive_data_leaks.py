@@ -164,6 +164,15 @@ def find_encrypted_tokens(databases: SyncDatabaseClient, service: str) -> list[s
     return [table for (table,) in databases.rows(service, query, ENCRYPTED_TOKEN.pattern, ENCRYPTED_TOKEN_IN_HEX)]
 
 
+def confirm_payment(shop: PlatformClient, coordination: str) -> str:
+    """Place an order that waits for 3-D Secure, confirm it, and return the page's URL, which is a credential."""
+    order = shop.place(card="tok_3ds", coordination=coordination).json()
+    page = str(order["payment_confirmation"]["url"])
+    shop.client.post(f"{page}/confirm", follow_redirects=True).raise_for_status()
+    shop.wait_for_status(order["order_id"], "confirmed")
+    return page
+
+
 def test_card_tokens_and_addresses_appear_only_where_allowed(
     platform: LocalPlatform, spans: LocalTraceCollector, server_directory: Path
 ) -> None:
@@ -185,6 +194,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
         shop.post("cart", "/v1/carts/home/edits", edits).raise_for_status()
         body = {"seen": {"phone": 1}, "card_token": f"tok_ok:{CARD}", "ship_to": SERVED_ADDRESS | {"street": STREET}}
         shop.wait_for_status(shop.post("cart", "/v1/carts/home/checkout", body).json()["order_id"], "confirmed")
+        pages = [confirm_payment(shop, coordination) for coordination in ("orchestrated", CHOREOGRAPHED)]
         for order_id in order_ids:
             for path in ("orders/{}", "orders/{}/history", "orders/{}/timeline", "transactions/{}"):
                 text = shop.get("order", f"/v1/{path.format(order_id)}").text
@@ -217,6 +227,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     assert [name for name, text in texts.items() if ENCRYPTED_TOKEN.search(text)] == []
     credentials = [
         *psp_headers(platform).values(),
+        *(page.rpartition("/")[2] for page in pages),
         *(value.removeprefix("Bearer ") for name in PARTICIPANTS for _, value in platform.peer_metadata("order", name)),
     ]
     assert [name for name, text in texts.items() if any(secret in text for secret in credentials)] == []

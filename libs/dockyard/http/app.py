@@ -41,6 +41,7 @@ from dockyard.runtime.request_context import (
     REQUEST_CONTEXT_EXTENSION,
     Priority,
     RequestContext,
+    current_request,
     parse_priority,
     use_request_context,
 )
@@ -202,9 +203,9 @@ class _ContextAndMetricsMiddleware:
             await self._app(scope, receive, send)
             return
         started_at = _monotonic()
-        if b"access_token" in scope.get("query_string", b""):
-            # Such a token (RFC 6750 §2.3) is not accepted, but it is valid, and FastAPI puts the query into the span.
-            trace.get_current_span().set_attribute("url.query", "REDACTED")
+        # FastAPI puts the URL into the span. A query can have a token or a code, even if no route reads it.
+        hidden = ("url.path", "url.query") if scope.get("query_string") else ("url.path",)
+        trace.get_current_span().set_attributes(dict.fromkeys(hidden, "REDACTED"))
         request = _build_request_context(scope, self._priority, started_at)
         with use_context(new_unsampled_context()) if _is_probe(scope) else nullcontext(), use_request_context(request):
             status, responded_at = await self._serve(scope, receive, send)
@@ -219,12 +220,13 @@ class _ContextAndMetricsMiddleware:
             The response's status, and the time at which it ended. For server-sent events it is the time at which they
             started, because the lifetime of a stream is not latency.
         """
-        status, stream_started_at = 0, 0.0
+        status, stream_started_at, span = 0, 0.0, trace.get_current_span()
 
         async def send_and_record_status(message: Message) -> None:
             nonlocal status, stream_started_at
             if message["type"] == "http.response.start":
                 status = message["status"]
+                span.set_attribute("url.path", _loggable_path(scope))
                 stream_started_at = _monotonic() if starts_event_stream(message) else 0.0
             await send(message)
 
@@ -240,7 +242,7 @@ class _ContextAndMetricsMiddleware:
         except Exception:  # The outermost handler: the error is logged and never shown to the client.
             if status:
                 raise  # The response has started, so the server logs the error and closes the connection.
-            log.exception("HTTP request failed", extra={"method": scope["method"], "path": scope["path"]})
+            log.exception("HTTP request failed", extra={"method": scope["method"], "path": _loggable_path(scope)})
             response = problem_response(500, "internal", "the error is logged under this trace id", scope)
             await response(scope, receive, send_and_record_status)
         return status, stream_started_at or _monotonic()
@@ -296,6 +298,11 @@ def init_request_metrics(app: FastAPI) -> None:
 def _is_probe(scope: Scope) -> bool:
     """Return whether the request is a health check or a metrics scrape. These are not traced."""
     return route_path(scope) in PROBE_PATHS
+
+
+def _loggable_path(scope: Scope) -> str:
+    """Return the request's path, or only its template if it had no valid token: then the path may be its credential."""
+    return _route_label(scope) if current_request().caller is None else str(scope["path"])
 
 
 def _route_label(scope: Scope) -> str:

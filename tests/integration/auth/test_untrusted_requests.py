@@ -13,7 +13,7 @@ from dockyard.auth import Caller, allow_anyone, allow_users
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import create_server
 from dockyard.http.app import create_app
-from dockyard.runtime.request_context import Priority, current_request
+from dockyard.runtime.request_context import Priority, RequestContext, current_request, set_request_context
 from shop.inventory.v1 import inventory_pb2
 from tests.integration.edge.servers import serve_http
 
@@ -52,13 +52,27 @@ async def test_only_a_service_can_raise_the_priority_of_a_grpc_call(caller: Call
     assert seen == [highest, Priority.SHEDDABLE]
 
 
-async def test_token_in_the_query_is_not_traced(spans: InMemorySpanExporter) -> None:
-    async with serve_http(create_app("quay", "Loads ships.", APIRouter())) as client:
-        await client.get("/v1/ships?page_size=1")
-        await client.get("/v1/ships?page_size=1&access_token=secret")
+async def test_a_secret_in_a_url_is_neither_traced_nor_logged(
+    spans: InMemorySpanExporter, caplog: pytest.LogCaptureFixture
+) -> None:
+    router = APIRouter()
 
-    queries = [(span.attributes or {}).get("url.query") for span in spans.get_finished_spans()]
-    assert queries == ["page_size=1", "REDACTED"]
+    @router.get("/passes/{code}")
+    async def show_pass(code: str, divisor: int = 1) -> float:
+        return 1 / divisor
+
+    @router.get("/ships/{name}")
+    async def show_ship(name: str) -> None:
+        set_request_context(RequestContext(caller=Caller("ada")))
+
+    async with serve_http(create_app("quay", "Loads ships.", router)) as client:
+        for url in ("/passes/secret", "/passes/secret?divisor=0", "/passes/secret/", "/ships/puffin?code=secret"):
+            await client.get(url)
+
+    attributes = [span.attributes or {} for span in spans.get_finished_spans()]
+    assert [item["url.path"] for item in attributes] == [*["/passes/{code}"] * 2, "unmatched", "/ships/puffin"]
+    assert "secret" not in str(attributes)
+    assert [vars(record)["path"] for record in caplog.records if record.exc_info] == ["/passes/{code}"]
 
 
 @pytest.mark.parametrize(
