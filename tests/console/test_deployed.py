@@ -6,12 +6,13 @@ import hashlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import httpx
 import pytest
 import pytest_asyncio
 from fastapi import Form, HTTPException
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import ValidationError
 
 from dockyard.auth.routes import READING_OPERATORS
@@ -37,6 +38,8 @@ class Visitor:
     """A browser at the console. The provider's code is the PKCE challenge and the scope that it will grant."""
 
     http: httpx.AsyncClient
+    issuer: Issuer
+    exchanged_codes: list[str]
 
     async def start_sign_in(self, link: str = "") -> httpx.QueryParams:
         response = await self.http.get("/console/sign-in", params={"next": link})
@@ -50,10 +53,11 @@ class Visitor:
 
 @pytest_asyncio.fixture
 async def visitor(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterator[Visitor]:
-    issuer = Issuer(SystemClock())
+    issuer, exchanged_codes = Issuer(SystemClock()), []
 
     @issuer.app.post("/token")
     async def exchange(code: Annotated[str, Form()], code_verifier: Annotated[str, Form()]) -> dict[str, str]:
+        exchanged_codes.append(code)
         challenge, _, scope = code.partition(" ")
         if base64.urlsafe_b64decode(f"{challenge}=") != hashlib.sha256(code_verifier.encode()).digest():
             raise HTTPException(400)
@@ -90,7 +94,7 @@ async def visitor(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterat
             open_console(SHOP, tmp_path, settings, Jobs(group)) as console,
             httpx.AsyncClient(transport=httpx.ASGITransport(create_app(console)), base_url=ORIGIN) as http,
         ):
-            yield Visitor(http)
+            yield Visitor(http, issuer, exchanged_codes)
 
 
 async def test_a_user_signs_in_at_the_provider_and_returns_to_the_requested_page(visitor: Visitor) -> None:
@@ -152,6 +156,58 @@ async def test_a_callback_that_this_browser_did_not_start_is_refused(visitor: Vi
 
     assert [response.status_code for response in (without_cookie, other_state, other_code)] == [400, 400, 503]
     assert (await visitor.http.get("/console/")).is_redirect
+
+
+async def test_strangers_cannot_flood_the_provider_through_the_console(visitor: Visitor) -> None:
+    await asyncio.gather(*(visitor.start_sign_in() for _ in range(30)))
+    sent = await visitor.start_sign_in()
+    forged = {"state": sent["state"], "code": f"{'A' * 43} operator"}
+    responses = await asyncio.gather(*(visitor.http.get(sent["redirect_uri"], params=forged) for _ in range(40)))
+
+    assert visitor.issuer.discoveries <= 2, "one for the keys, and one for the endpoints"
+    statuses = [response.status_code for response in responses]
+    assert statuses.count(429) == 40 - len(visitor.exchanged_codes) > 0
+
+
+async def test_an_invalid_discovery_document_is_not_fetched_for_each_visitor(visitor: Visitor) -> None:
+    visitor.issuer.discovery["authorization_endpoint"] = "http://id.example/login"
+
+    assert {(await visitor.http.get("/console/sign-in")).status_code for _ in range(5)} == {503}
+    assert visitor.issuer.discoveries <= 2
+
+
+async def test_a_user_signs_in_with_a_token_that_has_no_type_and_no_audience(tmp_path: Path) -> None:
+    issuer = Issuer(SystemClock())
+    claims: dict[str, Any] = {"aud": None, "client_id": "console", "token_use": "access", "scope": "operator"}
+    issuer.app.post("/token")(lambda: {"access_token": issuer.sign(header={"typ": None}, **claims)})
+    async with issuer.serving(), asyncio.TaskGroup() as group:
+        issuer.discovery |= {"authorization_endpoint": f"{issuer.url}/login", "token_endpoint": f"{issuer.url}/token"}
+        settings = ConsoleSettings(
+            url=f"{ORIGIN}/console",
+            admin_urls={"order": ["http://127.0.0.1:1"]},
+            auth_issuer=issuer.url,
+            auth_token_types="none",
+            auth_audience_claim="client_id",
+            auth_audience="storefront,console",
+            client_id="console",
+        )
+        async with (
+            open_console(SHOP, tmp_path, settings, Jobs(group)) as console,
+            httpx.AsyncClient(transport=httpx.ASGITransport(create_app(console)), base_url=ORIGIN) as http,
+        ):
+            await Visitor(http, issuer, []).sign_in("operator")
+            assert (await http.get("/console/repair")).status_code == 200
+
+
+def test_the_consoles_id_tokens_cannot_pass_as_access_tokens() -> None:
+    with pytest.raises(ValidationError, match="ID tokens"):
+        ConsoleSettings(url=ORIGIN, auth_issuer=ORIGIN, auth_token_types="JWT", auth_audience="a,b", client_id="b")
+
+
+async def test_a_sign_in_is_not_traced(visitor: Visitor, spans: InMemorySpanExporter) -> None:
+    await visitor.http.get("/console/sign-in/callback?code=secret")
+
+    assert "secret" not in str([span.attributes for span in spans.get_finished_spans()])
 
 
 @pytest.mark.parametrize("link", ["https://evil.example/console/", "//evil.example", "/other", "/console/\\evil"])

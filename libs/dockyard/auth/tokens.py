@@ -1,11 +1,12 @@
 """Verification of JWT access tokens, following RFC 8725 and RFC 9068. See ADR 45."""
 
 import hashlib
+import math
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self
 
 from joserfc import jws, jwt
 from joserfc.errors import ClaimError, ExpiredTokenError, JoseError
@@ -18,6 +19,7 @@ from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.caller import Caller
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.settings import AuthSettings, split_list
+from dockyard.telemetry.logs import get_logger
 from dockyard.validation import SUBJECT
 
 # The tolerated difference between the clocks of the issuer and the service.
@@ -25,6 +27,17 @@ LEEWAY_SECONDS = 30
 INVALID_TOKEN = "invalid-token"
 # An entry takes about 700 bytes. The oldest is evicted first.
 CACHED_TOKENS_MAX = 4096
+# Anyone can send a token that is refused, so each setting is named in the log only this often.
+REFUSAL_LOG_INTERVAL_SECONDS = 60.0
+# The `typ` header that only access tokens have (RFC 9068), and the name for a missing header.
+ACCESS_TOKEN_TYPE, NO_TYPE = "at+jwt", "none"
+# The claims in which providers state a token's use, and the uses that grant no access.
+USE_CLAIMS = ("token_use", "token_type", "typ")
+OTHER_USES = frozenset({"id", "id_token", "refresh", "refresh_token", "offline", "logout"})
+# The claims of OpenID Connect's ID tokens and logout tokens.
+OPENID_CLAIMS = frozenset({"nonce", "at_hash", "c_hash", "events"})
+
+log = get_logger(__name__)
 
 # Returns the issuer's key with an id, or None.
 FindKey = Callable[[str], Awaitable[Key | None]]
@@ -35,15 +48,29 @@ class TokenPolicy:
     """The requirements for a token. The `AUTH_*` settings of the same names describe the attributes."""
 
     issuer: str
-    audience: str
+    audiences: Collection[str]
     algorithms: Collection[str]
     token_types: Collection[str]
     subject_claim: str = "sub"
     scope_claim: str = "scope"
+    audience_claim: str = "aud"
+
+    @classmethod
+    def from_settings(cls, settings: AuthSettings) -> Self:
+        """Return the policy for the issuer in the settings."""
+        return cls(
+            settings.auth_issuer,
+            split_list(settings.auth_audience),
+            split_list(settings.auth_algorithms),
+            split_list(settings.auth_token_types),
+            settings.auth_subject_claim,
+            settings.auth_scope_claim,
+            settings.auth_audience_claim,
+        )
 
 
 DEVELOPMENT_POLICY = TokenPolicy(
-    development.ISSUER, development.AUDIENCE, [development.ALGORITHM], [development.TOKEN_TYPE]
+    development.ISSUER, [development.AUDIENCE], [development.ALGORITHM], [development.TOKEN_TYPE]
 )
 
 
@@ -67,6 +94,7 @@ class TokenVerifier:
         self._find_key = find_key
         self._clock = clock
         self._cache: OrderedDict[bytes, _VerifiedToken] = OrderedDict()
+        self._refusal_logged_at: dict[str, float] = {}
         self._token_types = {_normalise_type(name) for name in policy.token_types}
         # Providers add headers of their own. Unknown headers that are marked as critical are still rejected.
         self._registry = jws.JWSRegistry(algorithms=policy.algorithms, strict_check_header=False)
@@ -74,7 +102,6 @@ class TokenVerifier:
             now=lambda: clock.unix_ms() // 1000,
             leeway=LEEWAY_SECONDS,
             iss={"essential": True, "value": policy.issuer},
-            aud={"essential": True, "value": policy.audience},
             exp={"essential": True},
         )
 
@@ -98,7 +125,7 @@ class TokenVerifier:
         return not has_expired and await self._find_key(verified.key_id) is verified.key
 
     async def _verify_in_full(self, token: str) -> _VerifiedToken:
-        key_id = self._check_header(token)
+        key_id, token_type = self._check_header(token)
         key = await self._find_key(key_id)
         if key is None:
             raise _invalid("was signed with an unknown key")
@@ -108,21 +135,47 @@ class TokenVerifier:
             # replica whose clock is behind would reject every new token.
             claims.pop("iat", None)
             self._claims.validate(claims)
+        self._check_audience(claims)
+        if token_type != ACCESS_TOKEN_TYPE and _has_other_use(claims):
+            raise _invalid("is not an access token")
         subject = _find_claim(claims, self._policy.subject_claim)
         if not isinstance(subject, str) or not SUBJECT.is_valid(subject):
-            raise _invalid(f"has no valid subject in the claim `{self._policy.subject_claim}`")
+            problem = f"has no valid subject in the claim `{self._policy.subject_claim}`"
+            raise self._refuse(problem, "AUTH_SUBJECT_CLAIM")
         caller = Caller(subject, _parse_scopes(_find_claim(claims, self._policy.scope_claim)))
         return _VerifiedToken(caller, claims["exp"], key_id, key)
 
-    def _check_header(self, token: str) -> str:
-        """Check the algorithm and the type before any key is fetched, and return the key's id."""
+    def _check_header(self, token: str) -> tuple[str, str]:
+        """Check the algorithm and the type before any key is fetched, and return the key's id and the type."""
         with _rejecting("is not a JWT"):
             header = dict(jws.extract_compact(token.encode(), registry=self._registry).headers())
         if str(header.get("alg")) not in self._policy.algorithms:
-            raise _invalid(f"must be signed with one of {', '.join(self._policy.algorithms)}")
-        if _normalise_type(str(header.get("typ"))) not in self._token_types:
-            raise _invalid(f"must have the `typ` {' or '.join(self._policy.token_types)}")
-        return str(header.get("kid"))
+            raise self._refuse(f"must be signed with one of {', '.join(self._policy.algorithms)}", "AUTH_ALGORITHMS")
+        token_type = _normalise_type(str(header.get("typ", NO_TYPE)))
+        if token_type not in self._token_types:
+            problem = f"must have the `typ` {' or '.join(self._policy.token_types)}"
+            raise self._refuse(problem + (f", but has {NO_TYPE}" if token_type == NO_TYPE else ""), "AUTH_TOKEN_TYPES")
+        return str(header.get("kid")), token_type
+
+    def _check_audience(self, claims: Mapping[str, Any]) -> None:
+        name = self._policy.audience_claim
+        if name not in claims:
+            raise self._refuse(f"has no `{name}` claim", "AUTH_AUDIENCE_CLAIM")
+        # Such a token is an ID token, or an access token that the client has requested for another API.
+        if name != "aud" and "aud" in claims:
+            raise self._refuse(f"has an `aud` claim, so its `{name}` does not count", "AUTH_AUDIENCE_CLAIM")
+        named = claims[name] if isinstance(claims[name], list) else [claims[name]]
+        if not any(audience in named for audience in self._policy.audiences):
+            raise self._refuse(f"has a wrong `{name}` claim", "AUTH_AUDIENCE")
+
+    def _refuse(self, problem: str, setting: str) -> UnauthenticatedError:
+        """Return the error for a token that another value of a setting would admit, and name the setting in the log."""
+        now = self._clock.monotonic()
+        if now - self._refusal_logged_at.get(setting, -math.inf) >= REFUSAL_LOG_INTERVAL_SECONDS:
+            self._refusal_logged_at[setting] = now
+            message = "refused a token that %s; if it is an access token from your provider, check the setting %s"
+            log.warning(message, problem, setting, extra={"setting": setting})
+        return _invalid(problem)
 
 
 def parse_bearer(headers: Sequence[str]) -> str:
@@ -149,17 +202,9 @@ async def open_verifier(
     if not settings.auth_issuer:
         yield _create_development_verifier(settings.auth_development_key, clock)
         return
-    policy = TokenPolicy(
-        settings.auth_issuer,
-        settings.auth_audience,
-        split_list(settings.auth_algorithms),
-        split_list(settings.auth_token_types),
-        settings.auth_subject_claim,
-        settings.auth_scope_claim,
-    )
     async with open_issuer_keys(settings, clock) as keys:
         add_task(keys.run)
-        yield TokenVerifier(policy, keys.get, clock)
+        yield TokenVerifier(TokenPolicy.from_settings(settings), keys.get, clock)
 
 
 def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:
@@ -196,6 +241,14 @@ def _invalid(problem: str) -> UnauthenticatedError:
 
 def _normalise_type(token_type: str) -> str:
     return token_type.lower().removeprefix("application/")
+
+
+def _has_other_use(claims: Mapping[str, Any]) -> bool:
+    """Return whether the claims mark an ID, refresh or logout token. This is a second defence after the audience."""
+    if any(str(claims.get(name)).lower() in OTHER_USES for name in USE_CLAIMS):
+        return True
+    # Some providers copy the `nonce` to their access tokens, which also have scopes.
+    return not OPENID_CLAIMS.isdisjoint(claims) and "scope" not in claims and "scp" not in claims
 
 
 def _find_claim(claims: Mapping[str, Any], name: str) -> Any:

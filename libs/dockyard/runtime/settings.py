@@ -141,7 +141,12 @@ class AuthSettings(Settings):
         " service with `AUTH_ISSUER` refuses to start with it.",
     )
     auth_audience: str = Field(
-        default="dockyard", min_length=1, description="The value that a token's `aud` claim must contain."
+        default="dockyard", min_length=1, description="Comma-separated audiences. A token must name one of them."
+    )
+    auth_audience_claim: Literal["aud", "client_id"] = Field(
+        default="aud",
+        description="The claim with the audience. With `client_id`, `AUTH_AUDIENCE` lists the allowed clients, and a"
+        " token that has an `aud` claim is refused, as every ID token has one.",
     )
     auth_jwks_url: str = Field(
         default="",
@@ -155,7 +160,8 @@ class AuthSettings(Settings):
     auth_token_types: str = Field(
         default="at+jwt",
         min_length=1,
-        description="Comma-separated values that a token's `typ` header may have. Many providers use `JWT`.",
+        description="Comma-separated values that a token's `typ` header may have. Many providers use `JWT`. The value"
+        " `none` accepts a token without that header.",
     )
     auth_subject_claim: str = Field(default="sub", min_length=1, description="The claim with the user's id.")
     auth_scope_claim: str = Field(

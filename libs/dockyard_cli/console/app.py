@@ -58,7 +58,10 @@ async def list_timers(page: ConsoleRequest, command: str = "") -> Response:
 
 def create_app(console: Console) -> FastAPI:
     """Create the application. A route that needs a local instance or a development key does not exist without it."""
-    app = FastAPI(openapi_url=None, redirect_slashes=False, max_body_size=BODY_BYTES_MAX)
+    # If OpenTelemetry were set up in this process, FastAPI would export the codes in the sign-in URLs.
+    app = FastAPI(
+        openapi_url=None, redirect_slashes=False, max_body_size=BODY_BYTES_MAX, telemetry={"exclude": lambda _: True}
+    )
     app.state.console = console
     app.include_router(open_routes)
     app.include_router(sign_in.router)

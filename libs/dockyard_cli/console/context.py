@@ -21,6 +21,7 @@ from dockyard.errors import UnauthenticatedError, UnavailableError
 from dockyard.runtime.clock import Clock
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.graph import lay_out
+from dockyard_cli.console.identity_provider import IdentityProvider
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.monitor import Monitor
 from dockyard_cli.console.replicas import ReplicaFinder
@@ -68,6 +69,7 @@ class Console:
     jobs: Jobs
     http: httpx.AsyncClient
     verifier: TokenVerifier
+    provider: IdentityProvider
     templates: jinja2.Environment
     clock: Clock
     faults: dict[str, str]

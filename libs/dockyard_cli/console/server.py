@@ -20,6 +20,7 @@ from dockyard_cli.client_tls import tls_verify
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.context import Console
 from dockyard_cli.console.formatting import create_environment
+from dockyard_cli.console.identity_provider import IdentityProvider
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.monitor import Monitor
 from dockyard_cli.console.replicas import DeployedReplicas, LocalReplicas, ReplicaFinder
@@ -82,6 +83,7 @@ async def open_console(system: System, home: Path, settings: ConsoleSettings, jo
                 jobs=jobs,
                 http=http,
                 verifier=verifier,
+                provider=IdentityProvider(settings.auth_issuer, clock),
                 templates=create_environment(*([playground.templates] if playground else [])),
                 clock=clock,
                 faults=faults,

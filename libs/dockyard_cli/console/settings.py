@@ -7,7 +7,8 @@ from pydantic import Field, ValidationInfo, field_validator
 from pydantic_core import PydanticCustomError
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.runtime.settings import AuthSettings
+from dockyard.auth.tokens import ACCESS_TOKEN_TYPE
+from dockyard.runtime.settings import AuthSettings, split_list
 from dockyard.runtime.url_validation import is_secure_url
 
 _ORIGIN = r"https?://[A-Za-z0-9.-]+(:\d{1,5})?"
@@ -50,6 +51,18 @@ class ConsoleSettings(AuthSettings):
     def _require_issuer_and_url(cls, client_id: str, info: ValidationInfo) -> str:
         if client_id and not (info.data.get("auth_issuer") and is_secure_url(info.data.get("url", ""))):
             raise PydanticCustomError("client_id", "requires AUTH_ISSUER, and the console's https address in URL")
+        return client_id
+
+    @field_validator("client_id")
+    @classmethod
+    def _refuse_as_audience(cls, client_id: str, info: ValidationInfo) -> str:
+        is_audience = client_id in split_list(info.data.get("auth_audience", ""))
+        has_own_type = info.data.get("auth_token_types") == ACCESS_TOKEN_TYPE
+        if is_audience and info.data.get("auth_audience_claim") == "aud" and not has_own_type:
+            raise PydanticCustomError(
+                "client_id",
+                "is in AUTH_AUDIENCE, so its ID tokens would be accepted; give the API its own audience",
+            )
         return client_id
 
     @property

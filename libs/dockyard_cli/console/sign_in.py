@@ -7,7 +7,7 @@ import base64
 import hashlib
 import hmac
 import secrets
-from typing import Annotated, Any
+from typing import Annotated
 from urllib.parse import parse_qsl, urlencode
 
 import httpx
@@ -15,10 +15,7 @@ from fastapi import APIRouter, Form, Query, Request, Response
 from fastapi.responses import RedirectResponse
 
 from dockyard.auth.identity import OPERATOR_READ
-from dockyard.auth.issuer_keys import DISCOVERY_PATH
-from dockyard.errors import InvalidRequestError, PermissionDeniedError, UnauthenticatedError, UnavailableError
-from dockyard.runtime.outbound_proxy import proxy_for
-from dockyard.runtime.url_validation import is_secure_url
+from dockyard.errors import InvalidRequestError, PermissionDeniedError, UnauthenticatedError
 from dockyard_cli.console.context import Console, RunningConsole
 from dockyard_cli.console.links import redeem_code
 
@@ -27,7 +24,6 @@ CALLBACK_PATH = "/sign-in/callback"
 PENDING_COOKIE, PENDING_SECONDS = "dockyard_sign_in", 600
 # Browsers silently drop a cookie above 4,096 bytes.
 TOKEN_LENGTH_MAX = 3900
-PROVIDER_TIMEOUT_SECONDS = 10.0
 
 router = APIRouter()
 ReturnLink = Annotated[str, Query(alias="next", max_length=1000)]
@@ -72,8 +68,8 @@ async def finish_sign_in(request: Request, console: RunningConsole, state: str =
         "client_id": settings.client_id,
         **({"client_secret": settings.client_secret} if settings.client_secret else {}),
     }
-    tokens = await _call_provider("POST", await _find_endpoint(console, "token_endpoint"), data=form)
-    response = await _start_session(request, console, str(tokens.get("access_token")), pending.get("link", ""))
+    token = await console.provider.exchange_code(form)
+    response = await _start_session(request, console, token, pending.get("link", ""))
     _set_cookie(console, response, PENDING_COOKIE, "", max_age=0)
     return response
 
@@ -108,32 +104,11 @@ async def _redirect_to_provider(console: Console, link: str) -> Response:
         "code_challenge": base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).decode().rstrip("="),
         "code_challenge_method": "S256",
     }
-    endpoint = httpx.URL(await _find_endpoint(console, "authorization_endpoint"))
+    endpoint = httpx.URL(await console.provider.find_endpoint("authorization_endpoint"))
     response = RedirectResponse(str(endpoint.copy_merge_params(query)), 303)
     pending = urlencode({"state": state, "verifier": verifier, "link": link})
     _set_cookie(console, response, PENDING_COOKIE, pending, max_age=PENDING_SECONDS)
     return response
-
-
-async def _find_endpoint(console: Console, name: str) -> str:
-    issuer = console.settings.auth_issuer
-    document = await _call_provider("GET", issuer.rstrip("/") + DISCOVERY_PATH)
-    if document.get("issuer") != issuer or not is_secure_url(str(document.get(name))):
-        raise UnavailableError(f"the discovery document of {issuer} names another issuer, or has no https `{name}`")
-    return str(document[name])
-
-
-async def _call_provider(method: str, url: str, **request: Any) -> dict[str, Any]:
-    # A client of its own, because the one for the admin APIs may trust only the system's private CA.
-    transport = httpx.AsyncHTTPTransport(proxy=proxy_for(url))
-    async with httpx.AsyncClient(transport=transport, trust_env=False, timeout=PROVIDER_TIMEOUT_SECONDS) as http:
-        try:
-            return dict((await http.request(method, url, **request)).raise_for_status().json())
-        except httpx.HTTPStatusError as error:
-            problem = f"responded with HTTP {error.response.status_code}"
-        except (httpx.HTTPError, ValueError, TypeError):
-            problem = "did not send a valid response"
-    raise UnavailableError(f"the identity provider at {url} {problem}")
 
 
 def _set_cookie(console: Console, response: Response, name: str, value: str, max_age: int | None = None) -> None:

@@ -1,12 +1,13 @@
 """An OpenID Connect issuer on a real socket, and a service that trusts it."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Annotated, Any
 
 from fastapi import FastAPI, HTTPException, Security
-from joserfc import jwt
+from joserfc import jws
 from joserfc.jwk import ECKey, Key
 
 from dockyard import Service
@@ -31,6 +32,10 @@ def new_key(key_id: str) -> ECKey:
     return ECKey.generate_key("P-256", {"kid": key_id})
 
 
+def _drop_none(values: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value is not None}
+
+
 class Issuer:
     """An issuer whose documents a test can change, delay or make fail."""
 
@@ -43,26 +48,30 @@ class Issuer:
         self.may_respond = asyncio.Event()
         self.may_respond.set()
         self.fetches = 0
+        self.discoveries = 0
         self.app = FastAPI()
         self._clock = clock
 
     def sign(self, key: Key | None = None, header: dict[str, Any] | None = None, **claims: Any) -> str:
-        """Return a valid token, except for the given changes. A value of None removes a claim."""
+        """Return a valid token, except for the given changes. A value of None removes a claim or a header."""
         key = key or self.key
         header = {"alg": "ES256", "typ": "at+jwt", "kid": key.kid, **(header or {})}
         expires_at = self._clock.unix_ms() // 1000 + 3600
         claims = {"iss": self.url, "aud": "dockyard", "sub": "ada", "exp": expires_at, **claims}
-        present = {name: value for name, value in claims.items() if value is not None}
-        return jwt.encode(header, present, key, [header["alg"]])
+        return jws.serialize_compact(_drop_none(header), json.dumps(_drop_none(claims)), key, [header["alg"]])
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
-        self.app.get("/.well-known/openid-configuration")(lambda: self.discovery)
+        self.app.get("/.well-known/openid-configuration")(self._describe)
         self.app.get("/keys")(self._list_keys)
         async with serve_http(self.app) as client:
             self.url = str(client.base_url)
             self.discovery = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
             yield
+
+    async def _describe(self) -> dict[str, str]:
+        self.discoveries += 1
+        return self.discovery
 
     async def _list_keys(self) -> dict[str, Any]:
         keys = list(self.published)

@@ -28,6 +28,13 @@ MUTANTS = (
         (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
     ),
     Mutant(
+        "an ID token is accepted if it has a `client_id`",
+        "libs/dockyard/auth/tokens.py",
+        'if name != "aud" and "aud" in claims:',
+        "if False:",
+        ("tests/unit/edge/test_provider_tokens.py::test_a_relaxed_setting_admits_no_token_for_another_use",),
+    ),
+    Mutant(
         "a cached token never expires",
         "libs/dockyard/auth/tokens.py",
         "return not has_expired and await",

@@ -17,7 +17,7 @@ class VerifierHarness:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.keys: dict[str, Key] = {"first": ECKey.generate_key("P-256")}
-        policy = TokenPolicy("issuer", "quay", ["ES256"], ["at+jwt"])
+        policy = TokenPolicy("issuer", ["quay"], ["ES256"], ["at+jwt"])
         self.verify = TokenVerifier(policy, self._find_key, self.clock).verify
         claims = {"iss": "issuer", "aud": "quay", "sub": "ada", "exp": self.clock.unix_ms() // 1000 + LIFETIME_SECONDS}
         self.token = jwt.encode({"alg": "ES256", "typ": "at+jwt", "kid": "first"}, claims, self.keys["first"])

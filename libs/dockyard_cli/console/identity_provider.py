@@ -1,0 +1,92 @@
+"""The console's calls to its identity provider. Anyone can cause them, so their rate is limited."""
+
+import asyncio
+import math
+from collections.abc import Mapping
+from typing import Any
+
+import httpx
+
+from dockyard.auth.issuer_keys import DISCOVERY_PATH, REFRESH_INTERVAL_SECONDS
+from dockyard.errors import UnavailableError
+from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.resilience.rate_limiter import LocalRateLimiter
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.outbound_proxy import proxy_for
+from dockyard.runtime.url_validation import is_secure_url
+from dockyard.telemetry.logs import get_logger
+
+TIMEOUT_SECONDS = 10.0
+RETRY_INTERVAL_SECONDS = 5.0
+# For all visitors of a replica together, because only the provider can tell a forged code from a real one.
+EXCHANGE_LIMIT = RateLimitPolicy.parse("10/10s")
+ENDPOINT_NAMES = ("authorization_endpoint", "token_endpoint")
+
+log = get_logger(__name__)
+
+
+class IdentityProvider:
+    """An OpenID Connect provider. Its endpoints are cached, and a failed refresh keeps the last good ones."""
+
+    def __init__(self, issuer: str, clock: Clock) -> None:
+        self._issuer = issuer
+        self._clock = clock
+        self._limiter = LocalRateLimiter(clock)
+        self._refreshing = asyncio.Lock()
+        self._refresh_at = -math.inf
+        self._endpoints: Mapping[str, str] = {}
+        self._problem = f"the identity provider at {issuer} has not responded yet"
+
+    async def find_endpoint(self, name: str) -> str:
+        """Return the URL for one of `ENDPOINT_NAMES`. Raises `UnavailableError` if it has never been fetched."""
+        async with self._refreshing:
+            if self._clock.monotonic() >= self._refresh_at:
+                await self._refresh()
+        if not self._endpoints:
+            raise UnavailableError(self._problem)
+        return self._endpoints[name]
+
+    async def exchange_code(self, form: Mapping[str, str]) -> str:
+        """Send a token request (RFC 6749 §4.1.3), and return the access token.
+
+        Raises:
+            RateLimitedError: If the request exceeds `EXCHANGE_LIMIT`. The provider has not seen the code.
+            UnavailableError: If the provider is unavailable or refuses the code.
+        """
+        (await self._limiter.acquire(EXCHANGE_LIMIT, "")).raise_if_denied()
+        tokens = await _call("POST", await self.find_endpoint("token_endpoint"), data=form)
+        return str(tokens.get("access_token"))
+
+    async def _refresh(self) -> None:
+        interval_seconds = RETRY_INTERVAL_SECONDS
+        try:
+            self._endpoints = await self._discover()
+            interval_seconds = REFRESH_INTERVAL_SECONDS
+        except UnavailableError as error:
+            self._problem = error.message
+            log.warning("could not fetch the identity provider's endpoints", extra={"error": error.message})
+        finally:
+            self._refresh_at = self._clock.monotonic() + interval_seconds
+
+    async def _discover(self) -> Mapping[str, str]:
+        document = await _call("GET", self._issuer.rstrip("/") + DISCOVERY_PATH)
+        endpoints = {name: str(document.get(name)) for name in ENDPOINT_NAMES}
+        if document.get("issuer") != self._issuer or not all(map(is_secure_url, endpoints.values())):
+            raise UnavailableError(
+                f"the discovery document of {self._issuer} names another issuer, or has no https endpoints"
+            )
+        return endpoints
+
+
+async def _call(method: str, url: str, **request: Any) -> dict[str, Any]:
+    # A client of its own, because the one for the admin APIs may trust only the system's private CA.
+    transport = httpx.AsyncHTTPTransport(proxy=proxy_for(url))
+    async with httpx.AsyncClient(transport=transport, trust_env=False, timeout=TIMEOUT_SECONDS) as http:
+        try:
+            async with asyncio.timeout(TIMEOUT_SECONDS):
+                return dict((await http.request(method, url, **request)).raise_for_status().json())
+        except httpx.HTTPStatusError as error:
+            problem = f"responded with HTTP {error.response.status_code}"
+        except (httpx.HTTPError, TimeoutError, ValueError, TypeError):
+            problem = "did not send a valid response"
+    raise UnavailableError(f"the identity provider at {url} {problem}")
