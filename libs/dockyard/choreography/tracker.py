@@ -18,6 +18,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
 from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
+from dockyard.execution.awaited import must_be_awaited
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.action import Action
@@ -92,7 +93,8 @@ class ChoreographyTracker:
             participant must be a peer of the service.
         timeout_seconds: How long the next event may take, or a function that returns it. Defaults to 30.
         timeout_code: The failure code of a choreography that has missed that timeout.
-        describe: Returns the detail that the timeline shows for an event. By default there is none.
+        describe: Returns the detail that the timeline shows for an event. By default there is none. If it raises,
+            the timeline shows the error's type instead.
     """
 
     def __init__(
@@ -153,7 +155,7 @@ class ChoreographyTracker:
         values = {
             "ids": [tx.id for tx, _ in batch],
             "events": [type(event).__name__ for _, event in batch],
-            "details": [to_safe_text(self._describe(event)) for _, event in batch],
+            "details": [to_safe_text(self._describe_event(event)) for _, event in batch],
         }
         rows = await unit.connection.execute(sql.RECORD, {**values, **self._values(unit)})
         self._set_timers(unit, (row for row in rows if row.status != row.old_status))
@@ -188,6 +190,7 @@ class ChoreographyTracker:
         ).one_or_none()
         return row
 
+    @must_be_awaited
     async def abort(self, tx: Transaction, transaction_id: str, code: str, message: str) -> bool:
         """Run `on_abort` and start the compensation's deadline. Return False if the choreography has ended.
 
@@ -223,6 +226,12 @@ class ChoreographyTracker:
             context.peer_address(step.action.participant)
         context.get(TimerRunner).add(self._deadline)
         context.get(sql.start_maintenance)
+
+    def _describe_event(self, event: object) -> str:
+        try:
+            return str(self._describe(event))
+        except Exception as error:  # noqa: BLE001  (a bug in a label must not stop the choreography)
+            return f"`describe` raised {type(error).__name__}"
 
     def _require_declared(self, tx: Transaction) -> None:
         if self._deadline.name not in tx.unit.context.get(Scheduler).commands:

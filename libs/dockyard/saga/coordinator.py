@@ -10,6 +10,7 @@ from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, literal_
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import InDoubtError
+from dockyard.execution.awaited import must_be_awaited
 from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.termination import CoordinatorDirectory
@@ -111,6 +112,7 @@ class Coordinator:
         _check_saga_id(saga_id, compiled.mode)
         self._running().runtime.start(tx, compiled, saga_id, saga_input)
 
+    @must_be_awaited
     async def abort(self, tx: Transaction, saga_id: str, code: str, message: str) -> bool:
         """Make a saga compensate, on whichever replica it runs, unless it has reached its pivot.
 
@@ -136,6 +138,7 @@ class Coordinator:
         TRANSACTION_ID.check("saga_id", saga_id)
         return await self._running().runtime.abort(tx, saga_id, Failure(code, message))
 
+    @must_be_awaited
     async def signal(self, tx: Transaction, saga_id: str, wait: WaitStep[SignalT], signal: SignalT) -> SignalOutcome:
         """Send a signal to a saga's wait if and when `tx` commits, and return the outcome.
 

@@ -9,6 +9,7 @@ import pytest
 from dockyard import NotFoundError
 from dockyard.audit.builtin_invariants import choreographies_finish, timers_fire
 from dockyard.audit.databases import open_databases
+from dockyard.choreography import ChoreographyTracker
 from dockyard.choreography.tracked_rows import CHOREOGRAPHY_BACKLOG
 from dockyard.db import migrate
 from dockyard.participant.termination import CoordinatorDirectory
@@ -160,3 +161,20 @@ async def test_an_operator_aborts_a_wait_and_closes_it_after_the_participant_is_
         with pytest.raises(NotFoundError):
             await stays.abort(tx, "unknown", "cancelled", "a mistake")
     assert await abort_codes() == ["compensated-by-operator"]
+
+
+async def test_an_event_is_recorded_although_describe_raises(trips: RunningService) -> None:
+    stay_id = await start_waiting()
+    tracker = ChoreographyTracker(
+        stays.kind, start_event=StayRequested, abort_event=RoomReleased, steps=[], describe=lambda event: event.typo
+    )
+    async with service.transaction() as tx:
+        tx.id = stay_id
+        assert await tracker.record([(tx, StayRequested(hotel_id="ritz"))]) == {stay_id}
+    assert "`describe` raised AttributeError" in str(await get(trips, f"{stay_id}/timeline"))
+
+
+async def test_an_abort_without_await_fails_its_transaction(trips: RunningService) -> None:
+    with pytest.raises(TypeError, match=r"ChoreographyTracker\.abort was not awaited"):
+        async with service.transaction() as tx:
+            _ = stays.abort(tx, "stay_1", "cancel-requested", "")

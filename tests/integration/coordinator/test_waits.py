@@ -65,6 +65,16 @@ async def test_signal_that_is_retried_after_the_saga_has_ended_is_a_duplicate(lo
     assert await loans.log(loan_id) == log
 
 
+async def test_signal_or_abort_without_await_fails_its_transaction(loans: Loans) -> None:
+    loan_id = await loans.start_waiting()
+    with pytest.raises(TypeError, match=r"Coordinator\.signal was not awaited"):
+        async with loans.service.transaction() as tx:
+            _ = loans.sagas.signal(tx, loan_id, APPROVAL, APPROVED)
+    with pytest.raises(TypeError, match=r"Coordinator\.abort was not awaited"):
+        async with loans.service.transaction() as tx:
+            __ = loans.sagas.abort(tx, loan_id, "withdrawn", "")
+
+
 @dataclass(eq=False)
 class Vote:
     voter: str
