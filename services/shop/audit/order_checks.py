@@ -128,10 +128,12 @@ def check_g2_no_duplicate_effects(records: AuditRecords, index: TransactionIndex
 def check_g3_confirmed_orders_fulfilled(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
     """Check that each confirmed order has one unrefunded charge, one stock deduction and one active shipment.
 
-    The charge must equal the order's total, and the deduction must match its lines.
+    The charge must equal the order's total, and the deduction must match its lines. An order whose cancellation is
+    parked is left out: some of its steps are already undone, and the audit reports the parked saga.
     """
+    being_cancelled = {cancellation.order_id for cancellation in records.parked_cancellations}
     for order in records.orders:
-        if order.status in SUCCESSFUL_ORDER_STATUSES:
+        if order.status in SUCCESSFUL_ORDER_STATUSES and order.order_id not in being_cancelled:
             yield from _check_charged(order, index)
             yield from _check_stock_deducted(order, index)
             yield from _check_shipment_booked(order, index)
@@ -236,8 +238,9 @@ def check_g4_steps_follow_their_order(records: AuditRecords, index: TransactionI
     A confirmed order may lack the step: the order may be older than the participant, or the record may be purged.
     """
     orders = {order.order_id: order for order in records.orders}
+    being_cancelled = {cancellation.order_id for cancellation in records.parked_cancellations}
     for step in records.steps:
-        if (order := orders.get(step.transaction_id)) is None:
+        if (order := orders.get(step.transaction_id)) is None or order.order_id in being_cancelled:
             continue
         message = f"the order is {order.status}, but {step.step} is {step.status} in {step.service}"
         if order.status in SUCCESSFUL_ORDER_STATUSES and step.status != "applied":

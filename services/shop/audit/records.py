@@ -39,6 +39,13 @@ class SagaStatusRecord:
 
 
 @dataclass(frozen=True, slots=True)
+class ParkedCancellationRecord:
+    """Audit record of a confirmed order whose cancellation has stopped halfway, and waits for an operator."""
+
+    order_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class ChoreographyStatusRecord:
     """Audit record of the progress of a choreographed (event-driven) checkout, as the order service tracks it.
 
@@ -199,6 +206,7 @@ class AuditRecords:
     orders: Sequence[OrderRecord] = field(default_factory=tuple)
     read_model: Sequence[OrderRecord] = field(default_factory=tuple)
     sagas: Sequence[SagaStatusRecord] = field(default_factory=tuple)
+    parked_cancellations: Sequence[ParkedCancellationRecord] = field(default_factory=tuple)
     choreographies: Sequence[ChoreographyStatusRecord] = field(default_factory=tuple)
     products: Sequence[ProductStockRecord] = field(default_factory=tuple)
     deductions: Sequence[StockDeductionRecord] = field(default_factory=tuple)

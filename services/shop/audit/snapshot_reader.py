@@ -22,6 +22,7 @@ from shop.audit.records import (
     ChoreographyStatusRecord,
     LedgerEntrySumRecord,
     OrderRecord,
+    ParkedCancellationRecord,
     PaymentBalanceRecord,
     PaymentRecord,
     PreparedTransactionRecord,
@@ -63,6 +64,9 @@ SAGAS_SQL = """
     SELECT saga_id, status, parked_reason,
            CASE status WHEN 'waiting' THEN extract(epoch FROM now() - wake_at)::float8 ELSE '-infinity' END
       FROM sagas
+"""
+PARKED_CANCELLATIONS_SQL = """
+    SELECT split_part(saga_id, '/', 1) AS order_id FROM sagas WHERE saga = 'cancellation' AND status = 'parked'
 """
 CHOREOGRAPHIES_SQL = """
     SELECT transaction_id, status, parked_reason, extract(epoch FROM now() - deadline_at)::float8
@@ -152,6 +156,7 @@ TABLE_QUERIES = (
     TableQuery("order", "orders", _to_order_record, ORDERS_SQL, "order_id"),
     TableQuery("order", "read_model", _to_order_record, READ_MODEL_SQL, "order_id"),
     TableQuery("order", "sagas", _to_saga_record, SAGAS_SQL, "saga_id"),
+    TableQuery("order", "parked_cancellations", ParkedCancellationRecord, PARKED_CANCELLATIONS_SQL, "order_id"),
     TableQuery("order", "choreographies", ChoreographyStatusRecord, CHOREOGRAPHIES_SQL, "transaction_id"),
     TableQuery("order", "catalogue", ProductListingRecord, CATALOGUE_SQL),
     TableQuery("inventory", "products", ProductStockRecord, STOCK_SQL),

@@ -8,8 +8,10 @@ import pytest
 import pytest_asyncio
 
 from dockyard.audit import audit, operator_warnings
+from dockyard.audit.builtin_invariants import sagas_finish
 from shop.audit import table_cursor
 from shop.audit.findings_accumulator import FindingsAccumulator
+from shop.audit.runner import guarantees
 from shop.audit.snapshot_reader import read_records
 from tests.conftest import DatabaseFactory
 
@@ -256,6 +258,26 @@ async def test_violation_injected_with_sql_is_detected(
         for violation in (await scan(databases)).collect_violations()
     ]
     assert expected in violations
+
+
+@pytest.mark.parametrize(("is_parked", "rules"), [(True, []), (False, ["no-live-shipment"])])
+async def test_a_parked_cancellation_is_a_warning_and_no_violation(
+    databases: dict[str, str], is_parked: bool, rules: list[str]
+) -> None:
+    await execute(
+        databases["order"],
+        """
+        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, parked_reason)
+        VALUES ('ord_1/cancel/2', 'cancellation', 1, 'parked', '{}', '', now(), now(), 'the refund was refused')
+        """,
+        "SELECT 1" if is_parked else "UPDATE sagas SET status = 'ended'",
+    )
+    await execute(
+        databases["shipping"], "UPDATE shipments SET status = 'cancelled'", "UPDATE capacity_days SET booked = 0"
+    )
+    report = await audit(databases, [guarantees, sagas_finish], builtin=False)
+    assert [violation.rule for violation in report.violations] == rules
+    assert [warning.ids for warning in report.warnings] == ([] if rules else [("ord_1/cancel/2",)])
 
 
 async def test_dead_letters_and_forced_actions_are_reported_as_warnings(databases: dict[str, str]) -> None:
