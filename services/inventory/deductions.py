@@ -11,6 +11,7 @@ from inventory.domain import Stock
 from inventory.models import Deduction, Product
 from inventory.service import service
 from shop.actions import DEDUCT_STOCK
+from shop.expired_keys import refuse_expired_key
 from shop.inventory.v1.inventory_pb2 import DeductStock, StockDeducted
 from shop.kernel.v1.kernel_pb2 import Line
 
@@ -76,6 +77,7 @@ async def _add_deduction(tx: Transaction, lines: Sequence[Line], movement: Stock
     domain.validate_lines(lines)
     if tx.step != DEDUCT_STOCK.name:
         raise InvalidRequestError(f"a transaction deducts stock once, so its step must be {DEDUCT_STOCK.name}")
+    await refuse_expired_key(tx, Deduction.transaction_id)
     products = [product for line in lines if (product := await tx.session.get(Product, line.sku))]
     _move_stock(products, lines, movement)
     stored_lines = [{"sku": line.sku, "quantity": line.quantity} for line in lines]

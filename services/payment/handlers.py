@@ -24,6 +24,7 @@ from payment.models import Account, Payment, Posting
 from payment.provider import ConfirmationRequiredError
 from payment.service import card_decryptor, card_encryptor, provider, service
 from shop.actions import CHARGE, CONFIRMATION_URL
+from shop.expired_keys import refuse_expired_key
 from shop.fields import CARD, CUSTOMER_ID, TEXT
 from shop.money import Money
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
@@ -137,6 +138,7 @@ async def add_payment(tx: Transaction, request: ChargeCard) -> None:
     if amount.minor_units <= 0:
         raise InvalidRequestError(f"amount must be positive, not {amount.minor_units}")
     CARD.check("card", request.card)
+    await refuse_expired_key(tx, Payment.transaction_id)
     payment = Payment(
         payment_id=derive_payment_id(tx.id, tx.step),
         transaction_id=tx.id,

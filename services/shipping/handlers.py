@@ -16,6 +16,7 @@ from shipping.models import CapacityDay, Carrier, CarrierZone, Shipment
 from shipping.service import service
 from shop.actions import BOOK_SHIPMENT
 from shop.events.v1.events_pb2 import OrderConfirmed, ShipmentDispatched
+from shop.expired_keys import refuse_expired_key
 from shop.fields import ADDRESS_FIELDS
 from shop.shipping.v1 import shipping_pb2
 from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
@@ -39,12 +40,12 @@ service.publishes(SHIPMENTS)
 async def book(tx: Transaction, request: BookShipment) -> ShipmentBooked:
     # A prepared shipment is invisible until its transaction commits, which happens only for a confirmed order.
     status = ShipmentStatus.RELEASED if tx.mode is ExecutionMode.PREPARE else ShipmentStatus.BOOKED
-    return _add_shipment(tx, request, status)
+    return await _add_shipment(tx, request, status)
 
 
 @book.try_
 async def hold(tx: Transaction, request: BookShipment) -> ShipmentBooked:
-    return _add_shipment(tx, request, ShipmentStatus.HELD)
+    return await _add_shipment(tx, request, ShipmentStatus.HELD)
 
 
 @book.confirm
@@ -103,12 +104,13 @@ def _new_day(offer: CarrierZone, ship_date: date) -> CapacityDay:
     )
 
 
-def _add_shipment(tx: Transaction, request: BookShipment, status: ShipmentStatus) -> ShipmentBooked:
+async def _add_shipment(tx: Transaction, request: BookShipment, status: ShipmentStatus) -> ShipmentBooked:
     if tx.step != BOOK_SHIPMENT.name:
         raise InvalidRequestError(f"a transaction has one shipment, so its step must be {BOOK_SHIPMENT.name}")
     address = {name: getattr(request.address, name) for name in ADDRESS_FIELDS}
     zone, parcels = request.address.zone, request.parcels or 1
     domain.check_booking(address, parcels)
+    await refuse_expired_key(tx, Shipment.transaction_id)
     day = domain.choose_slot(zone, parcels, tx.session.info[CapacityDay][zone])
     day.booked += parcels
     tx.session.add(day)

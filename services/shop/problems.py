@@ -50,6 +50,9 @@ document_error("cart-too-large", "The cart would have too many products, devices
 document_error("edit-conflict", "The device has sent a different edit with the same counter.", ConflictError)
 document_error("too-many-carts", "The customer has too many carts that have not expired.", ConflictError)
 
+# Direct calls of inventory, payment and shipping
+document_error("idempotency-key-expired", "The key was used long ago. For a new request, use a new key.", ConflictError)
+
 # Inventory and shipping
 document_error("already-dispatched", "The shipment was dispatched and can no longer be cancelled.", RejectedError)
 document_error("no-capacity", "No carrier has capacity for this zone within the booking window.", RejectedError)

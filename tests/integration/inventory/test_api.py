@@ -5,6 +5,7 @@ from typing import Any
 
 import httpx
 import pytest
+from sqlalchemy import text
 
 from dockyard.db import find_schema_differences
 from dockyard.errors import (
@@ -356,3 +357,15 @@ async def test_staff_cannot_restock_an_order_directly(inventory: InventoryHarnes
             inventory.stub.Restock, inventory_pb2.RestockRequest(transaction_id=order_id), WAIT_TIMEOUT_SECONDS
         )
     assert await inventory.stock("lamp") == (8, 0, 2)
+
+
+async def test_a_purged_key_deducts_nothing_again_and_its_stock_can_be_returned(inventory: InventoryHarness) -> None:
+    await post(inventory, "/v1/products", catalogue_body(anvil=3), key="products")
+    created = (await post(inventory, "/v1/deductions", lines_body(anvil=1))).json()
+    async with service.transaction() as tx:
+        await tx.connection.execute(text("DELETE FROM barrier"))
+
+    again = await post(inventory, "/v1/deductions", lines_body(anvil=1))
+    assert parse_problem(again) == (409, "idempotency-key-expired")
+    (await post(inventory, f"/v1/deductions/{created['transaction_id']}/restock", key="r")).raise_for_status()
+    assert await get_stock_levels(inventory, "anvil") == (3, 0, 3)

@@ -135,7 +135,7 @@ async def test_a_purged_key_charges_nothing_again_and_its_payment_can_be_refunde
     await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '91 days'")
     assert await service.context.get(start_action_key_purge).run_once() == 1
 
-    assert (await post(payment, "/v1/payments", payment_body())).is_error
+    assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (409, "idempotency-key-expired")
     refund = await post(payment, f"/v1/transactions/{created['transaction_id']}/refund", key="r")
     assert refund.json()["payment_id"] == created["payment_id"]
     assert await provider_net_amounts(psp) == [0]

@@ -108,3 +108,13 @@ async def test_staff_cannot_cancel_an_orders_booking_directly(shipping: RunningS
 
     assert (response.status_code, response.json()["code"]) == (403, "coordinated-transaction")
     assert await status(shipping, order_id) == "booked"
+
+
+async def test_a_purged_key_books_nothing_again_and_its_booking_can_be_cancelled(shipping: RunningService) -> None:
+    shipment = (await shipping.http.post("/v1/shipments", json={"address": ADDRESS}, headers=key("k"))).json()
+    await shipping.rows("DELETE FROM barrier")
+
+    again = await shipping.http.post("/v1/shipments", json={"address": ADDRESS}, headers=key("k"))
+    assert (again.status_code, again.json()["code"]) == (409, "idempotency-key-expired")
+    cancelled = await shipping.http.post(f"/v1/bookings/{shipment['transaction_id']}/cancel", headers=key("c"))
+    assert cancelled.json()["shipment_id"] == shipment["shipment_id"]
