@@ -9,7 +9,14 @@ from fastapi import APIRouter, Form, Query, Response
 from pydantic import BaseModel, Field
 
 from dockyard import DockyardError, InvalidRequestError, UnavailableError
-from dockyard_cli import ApiResponseError, ConsoleRequest, Playground, idempotency_header, request_json
+from dockyard_cli import (
+    ApiResponseError,
+    ConsoleRequest,
+    PlatformEndpoints,
+    Playground,
+    idempotency_header,
+    request_json,
+)
 from lab.card_statement import read_card_statement
 from lab.load.order_generator import build_address
 from lab.playground import scenarios
@@ -20,6 +27,7 @@ from shop.coordination_modes import CoordinationMode
 PATH, LOAD_JOB = "/playground", "load"
 CARDS = {
     "tok_ok": "Succeeds",
+    "tok_3ds": "Asks the customer to confirm (3-D Secure)",
     "tok_declined": "Is declined",
     "tok_insufficient": "Has insufficient funds",
     "tok_flaky": "Fails twice, then succeeds",
@@ -72,15 +80,24 @@ async def show_playground(page: ConsoleRequest, shown: Annotated[Shown, Query()]
 
 async def _load_order(page: ConsoleRequest, mode: str, order_id: str) -> dict[str, Any]:
     """Return the values of an order's tile. The card statement is None until the order has ended."""
-    order: dict[str, Any] = {"mode": mode, "id": order_id, "found": None, "statement": None, "error": ""}
+    order: dict[str, Any] = {"mode": mode, "id": order_id, "error": ""}
+    order |= dict.fromkeys(("found", "statement", "confirmation"))
     assert page.console.development is not None, "the playground exists only in development"
     try:
         found = order["found"] = order_id and await page.admin.get_transaction(order_id, "order")
         if found and found["transaction"]["status"] == "ended":
             order["statement"] = await read_card_statement(page.console.development, order_id)
+        elif found and found["transaction"]["state"] == "waiting":
+            order["confirmation"] = await asyncio.to_thread(_find_confirmation, page.console.development, order_id)
     except DockyardError as error:
         order["error"] = error.message
     return order
+
+
+def _find_confirmation(platform: PlatformEndpoints, order_id: str) -> Any:
+    """Return the `payment_confirmation` of an order that waits for 3-D Secure, as its customer sees it, or None."""
+    path, headers = f"/v1/orders/{order_id}", platform.auth_headers(CUSTOMER)
+    return request_json(platform.urls["order"], "GET", path, headers=headers).get("payment_confirmation")
 
 
 @router.post("/orders")

@@ -12,7 +12,7 @@ from shop.cart.v1 import cart_pb2, cart_pb2_grpc
 from shop.kernel.v1.kernel_pb2 import Address
 from tests.e2e.platform_client import PlatformClient, fresh_key
 from tests.e2e.test_orders import assert_problem
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 
@@ -80,6 +80,23 @@ def test_concurrent_checkouts_place_one_order(shop: PlatformClient, ada: Custome
     assert [(line["sku"], line["quantity"]) for line in order["lines"]] == [("lamp", 2)]
     assert shop.get("order", f"/v1/orders/{order_id}", **ada.headers).status_code == 200
     assert_problem(ada.edit("laptop", {}, "shade", 1), 409, "cart-ordered")
+
+
+def test_a_checkout_that_needs_3d_secure_closes_the_cart_and_waits_in_the_order(
+    shop: PlatformClient, ada: Customer
+) -> None:
+    ada.edit("phone", {}, "lamp", 1)
+    order_id = ada.checkout({"phone": 1}, "tok_3ds").raise_for_status().json()["order_id"]
+
+    def find_page() -> Any:
+        order = shop.get("order", f"/v1/orders/{order_id}", **ada.headers).json()
+        assert order.get("payment_confirmation")
+        return order["payment_confirmation"]
+
+    page = eventually(find_page)
+    assert ada.checkout({"phone": 1}, "tok_3ds").json()["order_id"] == ada.cart()["order_id"] == order_id
+    shop.client.post(f"{page['url']}/confirm", follow_redirects=True).raise_for_status()
+    shop.wait_for_status(order_id, "confirmed")
 
 
 def test_a_retry_after_a_lost_response_finds_the_order(ada: Customer) -> None:
