@@ -18,6 +18,8 @@ INSTALL_SERVERS := $(BIN)/python -m dockyard_cli.local.install_servers
 PROJECTS := libs/pyproject.toml pyproject.toml
 # The wheels of the servers. The file is part of the framework's package, so that it works without a checkout.
 SERVERS := libs/dockyard_cli/local/servers.txt
+# What a generated project installs.
+PROJECT_PINS := libs/dockyard_cli/generator/pins
 
 # The OpenAPI client generator, used by one test. It has its own environment because its dependencies conflict with
 # ours.
@@ -215,6 +217,9 @@ lock: $(UV)
 	$(LOCK) $(UPGRADE) --extra cli -c requirements/dev.txt $(PROJECTS) -o requirements/tools.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/build.in -o requirements/build.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/servers.in -o $(SERVERS)
+	$(LOCK) $(UPGRADE) -c requirements/dev.txt --no-annotate --extra cli libs/pyproject.toml -o $(PROJECT_PINS)/runtime.txt
+	$(LOCK) $(UPGRADE) -c requirements/dev.txt --no-annotate --all-extras libs/pyproject.toml requirements/project.in \
+	  -o $(PROJECT_PINS)/dev.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/docs.in -o requirements/docs.txt
 	$(LOCK) $(UPGRADE) requirements/generator.in -o requirements/generator.txt
 	$(LOCK) $(UPGRADE) requirements/deploy.in -o requirements/deploy.txt

@@ -38,6 +38,7 @@ def markdown_pages() -> Iterator[tuple[Path, str]]:
 def pinned_versions(name: str) -> dict[str, str]:
     """Return the version of each package in a requirements file. Fails if an entry is not pinned and hashed."""
     directory = "libs/dockyard_cli/local" if name == "servers.txt" else "requirements"
+    directory = "libs/dockyard_cli/generator" if name.startswith("pins/") else directory
     text = (ROOT / directory / name).read_text().replace("\\\n", " ")
     found: dict[str, str] = {}
     for line in text.splitlines():
@@ -74,6 +75,13 @@ def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str
         assert requirement.specifier.contains(version, prereleases=True), f"{requirement} but {version}: run make lock"
 
 
+@pytest.mark.parametrize(("name", "extra"), [("pins/runtime.txt", "cli"), ("pins/dev.txt", "testing")])
+def test_generated_projects_pin_every_requirement_of_the_framework(name: str, extra: str) -> None:
+    project = tomllib.loads((ROOT / "libs/pyproject.toml").read_text())["project"]
+    required = [Requirement(text) for text in (*project["dependencies"], *project["optional-dependencies"][extra])]
+    assert {canonicalize_name(item.name) for item in required} <= pinned_versions(name).keys(), "run make lock"
+
+
 def test_the_images_python_gets_every_requirement() -> None:
     """The tests may run on another Python, where a package that the images lack is installed."""
     (version,) = re.findall(r"library/python:([\d.]+)", (ROOT / "deploy/Dockerfile").read_text())
@@ -96,7 +104,7 @@ def test_auxiliary_requirements_are_pinned_and_hashed(name: str) -> None:
         )
 
 
-@pytest.mark.parametrize("file", ["runtime.txt", "tools.txt", "build.txt"])
+@pytest.mark.parametrize("file", ["runtime.txt", "tools.txt", "build.txt", "pins/runtime.txt", "pins/dev.txt"])
 def test_production_runs_the_versions_that_were_tested(file: str) -> None:
     installed, dev = pinned_versions(file), pinned_versions("dev.txt")
     assert {name: dev.get(name) for name in installed} == installed

@@ -99,7 +99,7 @@ def vendor(as_json: JsonOption = False) -> None:
     """Upgrade a generated project to this version of the framework.
 
     Run the command of the newer Dockyard in the project's directory. It replaces the wheel and the pinned versions in
-    vendor/, and the lines of the requirements files that refer to the framework. It changes none of your code.
+    vendor/. It changes none of your code.
     """
     wheel = vendor_framework(Path(System.find().root))
     message = f"wrote {os.path.relpath(wheel)}: run `make check test` to install and test it"

@@ -7,10 +7,11 @@ from pathlib import Path
 
 from dockyard_cli.deployment import create_deployment
 from dockyard_cli.generator.files import GeneratorError, check_absent, render, undo_on_error, write_files
-from dockyard_cli.generator.framework import REQUIREMENTS_FILES, Framework
+from dockyard_cli.generator.framework import Framework
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, render_contracts_package
 from dockyard_cli.system import FILE_NAME, SNAPSHOT_FILE_NAME, System, default_name
 
+REQUIREMENTS_FILES = ("requirements.in", "requirements.txt", "requirements-dev.in", "requirements-dev.txt")
 # The template of each file that belongs to no service.
 TEMPLATES = {
     **{name: name for name in (FILE_NAME, "README.md", "Makefile", "pyproject.toml", *REQUIREMENTS_FILES)},

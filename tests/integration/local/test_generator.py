@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -10,6 +11,7 @@ from importlib.metadata import version
 from pathlib import Path
 
 import pytest
+import yaml
 
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
@@ -62,16 +64,31 @@ def snapshot(directory: Path) -> dict[Path, bytes | None]:
 def test_project_pins_its_dependencies_and_vendors_the_framework(file: Path) -> None:
     assert System.load(file).name == "my_system"
     wheel = f"vendor/dockyard-{version('dockyard')}-py3-none-any.whl"
-    assert f"\n./{wheel}[cli]\n" in file.with_name("requirements.txt").read_text()
+    assert (file.parent / "vendor/framework.txt").read_text().endswith(f"\n./{wheel}\n")
     with zipfile.ZipFile(file.parent / wheel) as archive:
         assert archive.read("dockyard/errors.py") == (ROOT / "libs/dockyard/errors.py").read_bytes()
         assert {"dockyard_cli/console/templates/page.html", "dockyard_cli/console/static/console.js"} < {
             *archive.namelist()
         }
-    pins = dict(line.split("==") for line in (file.parent / "vendor/constraints.txt").read_text().splitlines()[1:])
+    text = (file.parent / "vendor/dev.txt").read_text()
+    pins = dict(re.findall(r"^([\w.-]+)==(\S+).* \\\n +--hash=sha256:", text, re.MULTILINE))
     # A direct dependency, an indirect one, one of a dependency's extra, and one of each of the framework's extras.
     assert all(pins[name] == version(name) for name in ("fastapi", "anyio", "greenlet", "pytest", "python-multipart"))
     assert not pins.keys() & {"dockyard", "hypothesis"}
+
+
+@pytest.mark.parametrize("name", ["Makefile", "Dockerfile"])
+def test_project_downloads_no_package_without_a_hash(pristine: Path, name: str) -> None:
+    installs = re.findall(r"pip install .*", (pristine / name).read_text())
+    (framework,) = [command for command in installs if "--require-hashes" not in command]
+    assert len(installs) == 2 and "--no-deps -r vendor/framework.txt" in framework
+
+
+def test_no_workflow_keeps_the_token_of_its_checkout(pristine: Path) -> None:
+    for path in (*pristine.glob(".github/workflows/*"), *ROOT.glob(".github/workflows/*")):
+        steps = [step for job in yaml.safe_load(path.read_text())["jobs"].values() for step in job["steps"]]
+        checkouts = [step for step in steps if step.get("uses", "").startswith("actions/checkout")]
+        assert {step.get("with", {}).get("persist-credentials") for step in checkouts} == {False}, path
 
 
 @pytest.mark.sweep
@@ -168,15 +185,14 @@ def test_contracts_module_gets_advice_that_works(tmp_path: Path) -> None:
 
 
 def test_project_can_install_the_framework_from_elsewhere_and_vendor_it_later(tmp_path: Path, pristine: Path) -> None:
-    assert Framework.parse(str(ROOT / "libs")).requirement("cli") == f"dockyard[cli] @ {(ROOT / 'libs').as_uri()}"
+    assert Framework.parse(str(ROOT / "libs")).requirement == f"dockyard @ {(ROOT / 'libs').as_uri()}"
     create_project(tmp_path, Framework.parse(GIT_URL))
-    assert f"\ndockyard[cli] @ {GIT_URL}\n" in (tmp_path / "requirements.txt").read_text()
+    assert f"\ndockyard @ {GIT_URL}\n" in (tmp_path / "vendor/framework.txt").read_text()
     assert not [*tmp_path.glob("vendor/*.whl")]
     (tmp_path / "vendor/dockyard-0.0.1-py3-none-any.whl").touch()
     wheel = vendor_framework(tmp_path)
     assert [*tmp_path.glob("vendor/*.whl")] == [wheel]
-    for name in ("requirements.txt", "requirements-dev.txt"):
-        assert (tmp_path / name).read_text() == (pristine / name).read_text()
+    assert (tmp_path / "vendor/framework.txt").read_text() == (pristine / "vendor/framework.txt").read_text()
 
 
 @pytest.mark.parametrize("location", ["dockyard", str(ROOT), "git+https://token@git.example/dockyard.git"])
