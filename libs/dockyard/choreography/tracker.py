@@ -18,11 +18,11 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
 from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
-from dockyard.execution.awaited import must_be_awaited
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec, codec_for, to_safe_text
+from dockyard.saga.awaited import must_be_awaited
 from dockyard.saga.log_entries import WAIT_TIMED_OUT
 from dockyard.saga.run import Failure
 from dockyard.telemetry.logs import get_logger

@@ -10,7 +10,6 @@ from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, literal_
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import InDoubtError
-from dockyard.execution.awaited import must_be_awaited
 from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.termination import CoordinatorDirectory
@@ -19,6 +18,7 @@ from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.ids import is_sortable_id
 from dockyard.saga.admin.service import TransactionAdmin
 from dockyard.saga.admin.types import Timeline, TransactionSource
+from dockyard.saga.awaited import must_be_awaited
 from dockyard.saga.builder import Saga, WaitStep, check_wait_step
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteCall
