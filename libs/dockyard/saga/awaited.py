@@ -3,31 +3,27 @@
 import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, TypeVar, cast
 
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.transaction import Transaction
 
-P = ParamSpec("P")
-R = TypeVar("R")
-S = TypeVar("S")
+MethodT = TypeVar("MethodT", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 
-def must_be_awaited(
-    method: Callable[Concatenate[S, Transaction, P], Coroutine[Any, Any, R]],
-) -> Callable[Concatenate[S, Transaction, P], Coroutine[Any, Any, R]]:
+def must_be_awaited(method: MethodT) -> MethodT:
     """Decorate `async def method(self, tx, ...)`, so that `tx` raises `TypeError` if a call is not awaited."""
 
     @wraps(method)
-    def call(self: S, /, tx: Transaction, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
+    def call(self: object, tx: Transaction, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
         coroutine = method(self, tx, *args, **kwargs)
         tx.unit.defer(_require_started, coroutine)
         return coroutine
 
-    return call
+    return cast(MethodT, call)
 
 
-async def _require_started(unit: UnitOfWork, calls: Sequence[Coroutine[Any, Any, Any]]) -> None:
+async def _require_started(unit: UnitOfWork, calls: Sequence[Any]) -> None:
     forgotten = [call for call in calls if inspect.getcoroutinestate(call) == inspect.CORO_CREATED]
     for call in forgotten:
         call.close()
