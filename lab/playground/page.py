@@ -23,6 +23,7 @@ from lab.playground import scenarios
 from lab.playground.load import AdjustableLoad
 from shop.cli.sample_data import PRODUCTS
 from shop.coordination_modes import CoordinationMode
+from shop.scopes import STAFF
 
 PATH, LOAD_JOB = "/playground", "load"
 CARDS = {
@@ -95,8 +96,8 @@ async def _load_order(page: ConsoleRequest, mode: str, order_id: str) -> dict[st
 
 
 def _find_confirmation(platform: PlatformEndpoints, order_id: str) -> Any:
-    """Return the `payment_confirmation` of an order that waits for 3-D Secure, as its customer sees it, or None."""
-    path, headers = f"/v1/orders/{order_id}", platform.auth_headers(CUSTOMER)
+    """Return the `payment_confirmation` of an order that waits for 3-D Secure, or None."""
+    path, headers = f"/v1/orders/{order_id}", platform.auth_headers("playground", STAFF)
     return request_json(platform.urls["order"], "GET", path, headers=headers).get("payment_confirmation")
 
 
