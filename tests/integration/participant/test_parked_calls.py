@@ -125,7 +125,7 @@ async def test_a_choreography_continues_after_a_resolution(
         await deliver(visas.running.service, TRIPS, ("t1", event))
     await keep_failing(visas, ZeroDivisionError("secret"))
     assert "secret" not in str(await list_calls(visas.running))
-    for result in (None, {"number": 7}, {"number": "unrecordable"}):
+    for result in (None, {"number": 7}, {"number": "\0"}, {"number": "unrecordable"}):
         assert (await repair(visas.running, "took-effect", result=result)).is_client_error
     entry = (await repair(visas.running, action, **fields)).json()
     await visas.apply.recover()

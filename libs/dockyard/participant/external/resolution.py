@@ -25,7 +25,7 @@ from dockyard.participant.external import call_table
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.executor import ExternalExecutor
 from dockyard.participant.external.transactions import CompletedCall
-from dockyard.payloads import check_size
+from dockyard.payloads import check_size, contains_nul
 from dockyard.validation import JUSTIFICATION
 
 NO_EFFECT_REJECTION = to_stored(
@@ -63,7 +63,9 @@ class TookEffectIn(NoEffectIn):
     """A request body that states that an outside call took effect."""
 
     result: dict[str, JsonValue] | None = Field(
-        default=None, description="What the function of an action or a try would have returned. Others have no result."
+        default=None,
+        description="What the function of an action or a try would have returned. Others have no result.",
+        examples=[{"number": 7}],
     )
 
 
@@ -134,6 +136,8 @@ def _to_result(call: UnfinishedCall, result: object) -> StoredResult:
     codec = call.command.action.result_codec
     if result is None and codec.type is not type(None):
         raise InvalidRequestError(f"the result is missing: give the fields of {codec.name} as a JSON object")
+    if contains_nul(result):
+        raise InvalidRequestError("the result has a NUL character, which a saga cannot store")
     return StoredResult(check_size(codec.encode(codec.from_json(result)), "the result"))
 
 
