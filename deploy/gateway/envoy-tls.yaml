@@ -28,8 +28,14 @@ overload_manager:
       triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.8}}]
     - name: envoy.overload_actions.stop_accepting_requests
       triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.9}}]
-  # Also drop the REST requests whose bodies are still arriving.
+    # Reset the gRPC calls that buffer the most, so that they do not keep other requests out.
+    - name: envoy.overload_actions.reset_high_memory_stream
+      triggers: [{name: envoy.resource_monitors.fixed_heap, scaled: {scaling_threshold: 0.6, saturation_threshold: 0.8}}]
+  buffer_factory_config: {minimum_account_to_track_power_of_two: 14}
+  # Also drop the REST requests whose bodies are still arriving, and the gRPC connections that keep sending.
   loadshed_points:
+    - name: envoy.load_shed_points.http2_server_go_away_on_dispatch
+      triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.9}}]
     - name: envoy.load_shed_points.http1_server_abort_dispatch
       triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.9}}]
 

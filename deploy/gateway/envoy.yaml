@@ -28,8 +28,14 @@ overload_manager:
       triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.8}}]
     - name: envoy.overload_actions.stop_accepting_requests
       triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.9}}]
-  # Also drop the REST requests whose bodies are still arriving.
+    # Reset the gRPC calls that buffer the most, so that they do not keep other requests out.
+    - name: envoy.overload_actions.reset_high_memory_stream
+      triggers: [{name: envoy.resource_monitors.fixed_heap, scaled: {scaling_threshold: 0.6, saturation_threshold: 0.8}}]
+  buffer_factory_config: {minimum_account_to_track_power_of_two: 14}
+  # Also drop the REST requests whose bodies are still arriving, and the gRPC connections that keep sending.
   loadshed_points:
+    - name: envoy.load_shed_points.http2_server_go_away_on_dispatch
+      triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.9}}]
     - name: envoy.load_shed_points.http1_server_abort_dispatch
       triggers: [{name: envoy.resource_monitors.fixed_heap, threshold: {value: 0.9}}]
 
@@ -125,7 +131,7 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 http2_protocol_options:
-                  max_concurrent_streams: 256
+                  max_concurrent_streams: 128
                   initial_stream_window_size: 65536
                   initial_connection_window_size: 1048576
                 http_filters:
@@ -222,7 +228,7 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 http2_protocol_options:
-                  max_concurrent_streams: 256
+                  max_concurrent_streams: 128
                   initial_stream_window_size: 65536
                   initial_connection_window_size: 1048576
                 http_filters:
@@ -319,7 +325,7 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 http2_protocol_options:
-                  max_concurrent_streams: 256
+                  max_concurrent_streams: 128
                   initial_stream_window_size: 65536
                   initial_connection_window_size: 1048576
                 http_filters:
@@ -416,7 +422,7 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 http2_protocol_options:
-                  max_concurrent_streams: 256
+                  max_concurrent_streams: 128
                   initial_stream_window_size: 65536
                   initial_connection_window_size: 1048576
                 http_filters:
@@ -513,7 +519,7 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 http2_protocol_options:
-                  max_concurrent_streams: 256
+                  max_concurrent_streams: 128
                   initial_stream_window_size: 65536
                   initial_connection_window_size: 1048576
                 http_filters:
@@ -660,10 +666,11 @@ static_resources:
         thresholds: [{max_connections: 8000, max_pending_requests: 8000, max_requests: 8000, max_retries: 8000}]
       # A replica limits the streams per connection. On a shared connection, one client could take them all.
       connection_pool_per_downstream_connection: true
+      # The windows limit what is buffered for a client that does not read. By default, that is megabytes per call.
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          explicit_http_config: {http2_protocol_options: {initial_stream_window_size: 65536, initial_connection_window_size: 1048576}}
           common_http_protocol_options: {idle_timeout: 5s}
 
     - name: payment-http
@@ -712,10 +719,11 @@ static_resources:
         thresholds: [{max_connections: 8000, max_pending_requests: 8000, max_requests: 8000, max_retries: 8000}]
       # A replica limits the streams per connection. On a shared connection, one client could take them all.
       connection_pool_per_downstream_connection: true
+      # The windows limit what is buffered for a client that does not read. By default, that is megabytes per call.
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          explicit_http_config: {http2_protocol_options: {initial_stream_window_size: 65536, initial_connection_window_size: 1048576}}
           common_http_protocol_options: {idle_timeout: 5s}
 
     - name: inventory-http
@@ -764,10 +772,11 @@ static_resources:
         thresholds: [{max_connections: 8000, max_pending_requests: 8000, max_requests: 8000, max_retries: 8000}]
       # A replica limits the streams per connection. On a shared connection, one client could take them all.
       connection_pool_per_downstream_connection: true
+      # The windows limit what is buffered for a client that does not read. By default, that is megabytes per call.
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          explicit_http_config: {http2_protocol_options: {initial_stream_window_size: 65536, initial_connection_window_size: 1048576}}
           common_http_protocol_options: {idle_timeout: 5s}
 
     - name: shipping-http
@@ -816,10 +825,11 @@ static_resources:
         thresholds: [{max_connections: 8000, max_pending_requests: 8000, max_requests: 8000, max_retries: 8000}]
       # A replica limits the streams per connection. On a shared connection, one client could take them all.
       connection_pool_per_downstream_connection: true
+      # The windows limit what is buffered for a client that does not read. By default, that is megabytes per call.
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          explicit_http_config: {http2_protocol_options: {initial_stream_window_size: 65536, initial_connection_window_size: 1048576}}
           common_http_protocol_options: {idle_timeout: 5s}
 
     - name: cart-http
@@ -868,10 +878,11 @@ static_resources:
         thresholds: [{max_connections: 8000, max_pending_requests: 8000, max_requests: 8000, max_retries: 8000}]
       # A replica limits the streams per connection. On a shared connection, one client could take them all.
       connection_pool_per_downstream_connection: true
+      # The windows limit what is buffered for a client that does not read. By default, that is megabytes per call.
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          explicit_http_config: {http2_protocol_options: {initial_stream_window_size: 65536, initial_connection_window_size: 1048576}}
           common_http_protocol_options: {idle_timeout: 5s}
 
     - name: psp-http

@@ -4,11 +4,10 @@ They need a Docker engine, so the stage `compose` runs them and `make test` does
 """
 
 import json
-import resource
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from dockyard.grpc.stream_limits import STREAMS_MAX
 from dockyard.runtime.outbound_proxy import GRPC_NO_PROXY
+from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.deploy.compose_helpers import (
     ComposeProject,
@@ -29,6 +29,7 @@ from tests.deploy.compose_helpers import (
     find_failures,
 )
 from tests.deploy.external_tools import eventually
+from tests.hostile_clients import attack_public_ports, open_connections
 
 PORT_PREFIXES = (82, 92)
 ORDER_URL, ORDER_PORT, ORDER_GRPC_ADDRESS, ECHO_PORT = "http://127.0.0.1:8201", 8201, "127.0.0.1:9201", 8909
@@ -50,19 +51,6 @@ def send_slowly(start: bytes, byte: bytes) -> bytes:
             except TimeoutError:
                 connection.sendall(byte)
     raise TimeoutError("the gateway kept the connection open")
-
-
-@contextmanager
-def open_connections(port: int, starts: Sequence[bytes]) -> Iterator[list[socket.socket]]:
-    """Open one connection for each of `starts`, and send that start of a request on it."""
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard_limit, 3 * len(starts)), hard_limit))
-    with ExitStack() as stack:
-        connections = []
-        for start in starts:
-            connections.append(stack.enter_context(socket.create_connection(("127.0.0.1", port), TIMEOUT_SECONDS)))
-            connections[-1].sendall(start)
-        yield connections
 
 
 @pytest.fixture
@@ -212,6 +200,25 @@ class TestTwoReplicas:
         options = [GRPC_NO_PROXY, ("grpc.use_local_subchannel_pool", 1)]
         with grpc.insecure_channel(ORDER_GRPC_ADDRESS, options) as other:
             assert next(health_stub(other).Watch(watch)).status == health_pb2.HealthCheckResponse.SERVING
+
+    def test_hostile_clients_cannot_exhaust_a_services_memory(self, project: ComposeProject) -> None:
+        """Attack the inventory service, whose container has 192 MiB. Neither it nor the gateway is killed."""
+        eve, ada = (
+            "Bearer " + project.compose("run", "--rm", "-T", "dockyard", "token", name, "--scope", "staff").strip()
+            for name in ("eve", "ada")
+        )
+        before = {name: project.state(name)["StartedAt"] for name in ("inventory", "gateway")}
+        with grpc.insecure_channel("127.0.0.1:9203", [GRPC_NO_PROXY]) as channel:
+            stub, request = inventory_pb2_grpc.InventoryServiceStub(channel), inventory_pb2.ListProductsRequest()
+
+            def is_served() -> bool:
+                with suppress(grpc.RpcError):
+                    return bool(stub.ListProducts(request, metadata=(("authorization", ada),), timeout=TIMEOUT_SECONDS))
+                return False
+
+            for attack in attack_public_ports(8203, 9203, eve):
+                assert eventually(is_served), attack
+                assert {name: project.state(name)["StartedAt"] for name in before} == before, attack
 
     def test_slow_client_drill(self, project: ComposeProject, channel: grpc.Channel, tmp_path: Path) -> None:
         """Hold 3,000 slow and silent connections. They reach no replica, and orders and a gRPC stream continue."""

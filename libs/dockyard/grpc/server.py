@@ -4,22 +4,24 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, NoReturn, cast
 
 import grpc
 from google.protobuf import descriptor_pool
-from google.protobuf.message import DecodeError
 from google.rpc import code_pb2
-from grpc_health.v1 import health, health_pb2, health_pb2_grpc
+from grpc_health.v1 import health, health_pb2_grpc
 from grpc_status import rpc_status
 from msgspec.structs import replace
 from opentelemetry import propagate, trace
 from opentelemetry.trace import SpanKind
 
-from dockyard.errors import DockyardError, InvalidRequestError, ceil_ms, get_retry_after
+from dockyard.errors import DockyardError, ceil_ms, get_retry_after
+from dockyard.grpc.call_memory import CallMemory, GrpcMemoryLimiter, wrap_deserializer, wrap_serializer
 from dockyard.grpc.errors import to_rich_status, to_status_code
+from dockyard.grpc.health import HealthServicer
 from dockyard.grpc.reflection import V1, V1ALPHA, enable_reflection
-from dockyard.grpc.stream_limits import GrpcStreamLimiter
+from dockyard.grpc.stream_limits import CallAdmitter, GrpcStreamLimiter
 from dockyard.grpc.validation import validate_message
 from dockyard.runtime.caller import Caller
 from dockyard.runtime.clock import SystemClock
@@ -43,10 +45,12 @@ from dockyard.telemetry.tracing import (
     use_context,
 )
 
-# The default limit for a request. A parsed message can take thirty times as much memory.
+# The default limit for a request.
 REQUEST_BYTES_MAX = 256 * 1024
 # The limit for a batch from another service: 128 commands, each with 100 items and 8 KiB of baggage.
 BATCH_REQUEST_BYTES_MAX = 2560 * 1024
+# The limit for a health check or a reflection request. Reflection repeats the request in its response.
+OPEN_REQUEST_BYTES_MAX = 4 * 1024
 # The limit for a response. It holds a page of 200 resources with 100 items each.
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 # The same limit as for HTTP headers. By default gRPC randomly rejects calls above 8 KiB, which baggage alone can reach.
@@ -59,11 +63,15 @@ PEER_KEEPALIVE_MS = 3_000
 PEER_KEEPALIVE_TIMEOUT_MS = 2_000
 # The time that a new connection has to complete the HTTP/2 handshake.
 HANDSHAKE_TIMEOUT_MS = 10_000
+# The time that a call has to send its first message.
+FIRST_MESSAGE_TIMEOUT_SECONDS = 10.0
 # The time for calls in flight to finish when their connection reaches its maximum age. It exceeds any call's timeout.
 CONNECTION_AGE_GRACE_MS = 90_000
 CONNECTIONS_MAX = 1_000
 # Concurrent calls per connection. The client queues any further calls.
-CONCURRENT_STREAMS_MAX = 256
+CONCURRENT_STREAMS_MAX = 128
+# Calls of all connections that gRPC's core has received and not yet passed to Python. It cancels any further call.
+PENDING_CALLS_MAX = CONCURRENT_STREAMS_MAX
 # The trailer that tells a client how many milliseconds to wait before a retry (gRPC proposal A6).
 RETRY_PUSHBACK_KEY = "grpc-retry-pushback-ms"
 # The status codes that mark a server span as failed, according to OpenTelemetry's conventions for gRPC.
@@ -79,17 +87,21 @@ Context = grpc.aio.ServicerContext[Any, Any]
 UnaryHandler = Callable[[Any, Context], Awaitable[Any]]
 # Takes a method's full name and a call's context. Returns the caller, or None if the method needs none, or raises.
 Authoriser = Callable[[str, Context], Awaitable[Caller | None]]
-AccessCheck = Callable[[str, Context], Awaitable[None]]
 ServicerRegistrar = Callable[[grpc.aio.Server], None]
 ServerWithHealth = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 
 
 class _Interceptor(grpc.aio.ServerInterceptor):
-    """A gRPC interceptor that authorises calls, validates and traces unary ones, and limits streams."""
+    """A gRPC interceptor that authorises calls, limits their memory, and validates and traces unary ones.
 
-    def __init__(self, authorise: Authoriser) -> None:
+    gRPC reads a single request before it calls the handler, but leaves a stream of requests to the handler. The two are
+    the same on the wire. So every method is served as a client stream, and can refuse a call on its metadata.
+    """
+
+    def __init__(self, authorise: Authoriser, memory: GrpcMemoryLimiter) -> None:
         self._authorise = authorise
-        self.streams = GrpcStreamLimiter(self._check_access, _abort)
+        self._memory = memory
+        self.streams = GrpcStreamLimiter(_abort)
         # Wrapped handlers by method name. They are cached because gRPC looks up the handler for every call.
         self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
 
@@ -100,61 +112,64 @@ class _Interceptor(grpc.aio.ServerInterceptor):
         handler = await continuation(details)
         if handler is None:
             return None
-        method, deserializer = details.method.removeprefix("/"), _wrap_deserializer(handler.request_deserializer)
-        if handler.unary_unary is None:
-            wrapped = self.streams.wrap_handler(method, handler, deserializer)
+        method = details.method.removeprefix("/")
+        admit = partial(self._admit, method, is_client_stream=handler.request_streaming)
+        size_max = OPEN_REQUEST_BYTES_MAX if _is_open(method) else self._memory.request_bytes_max
+        deserializer = wrap_deserializer(handler.request_deserializer, size_max)
+        serializer = wrap_serializer(handler.response_serializer)
+        wrapped: grpc.RpcMethodHandler[Any, Any]
+        if handler.unary_unary is not None:
+            unary: Any = _wrap_unary(method, handler.unary_unary, admit, serializer)
+            wrapped = grpc.stream_unary_rpc_method_handler(unary, deserializer)
+        elif handler.response_streaming:
+            stream = self.streams.wrap_handler(method, handler, admit)
+            wrapped = grpc.stream_stream_rpc_method_handler(stream, deserializer, serializer)
         else:
-            wrapped = grpc.unary_unary_rpc_method_handler(
-                _wrap_unary(method, handler.unary_unary, self._check_access),
-                request_deserializer=deserializer,
-                response_serializer=handler.response_serializer,
-            )
+            stream = self.streams.wrap_handler(method, handler, admit)
+            wrapped = grpc.stream_unary_rpc_method_handler(stream, deserializer, serializer)
         self._handlers[details.method] = wrapped
         return wrapped
 
-    async def _check_access(self, method: str, context: Context) -> None:
-        """Authorise a call, and record its caller in the request context. Only a service can raise the priority."""
-        if method.partition("/")[0] not in OPEN_SERVICES:
-            caller, request = await self._authorise(method, context), current_request()
+    async def _admit(self, method: str, context: Context, *, is_client_stream: bool) -> CallMemory:
+        """Authorise a call, record its caller in the request context, and reserve its memory."""
+        caller, call_bytes = None, self._memory.measure_call(context)
+        if not _is_open(method):
+            with self._memory.verifying(context, call_bytes):
+                caller = await self._authorise(method, context)
+            request = current_request()
+            # Only a service can raise the priority.
             priority = request.priority if caller and caller.is_service else max(request.priority, Priority.NORMAL)
             set_request_context(replace(request, caller=caller, priority=priority))
+        return self._memory.admit(context, caller, call_bytes, is_client_stream=is_client_stream)
 
 
-def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """Wrap a protobuf deserializer so that it returns an `InvalidRequestError` for malformed input.
-
-    If the deserializer raised, gRPC would report only UNKNOWN to the client.
-    """
-
-    def deserialize(data: bytes) -> Any:
-        try:
-            return deserializer(data)
-        except DecodeError:
-            return InvalidRequestError("the request is not a valid message for this method", code="malformed-body")
-
-    return deserialize
+def _is_open(method: str) -> bool:
+    return method.partition("/")[0] in OPEN_SERVICES
 
 
-def _wrap_unary(method: str, handler: UnaryHandler, check_access: AccessCheck) -> UnaryHandler:
+def _wrap_unary(
+    method: str, handler: UnaryHandler, admit: CallAdmitter, serialize: Callable[[Any], bytes]
+) -> UnaryHandler:
     duration = metrics.GRPC_DURATION_SECONDS.labels(method)
     # The commands of a batch are validated and rejected individually, by the batch handler.
     is_batch = method.endswith("/ExecuteBatch")
     is_health_check = method.startswith(f"{health.SERVICE_NAME}/")
 
-    async def wrapped(request: Any, context: Context) -> Any:
+    async def read_valid_request(call: CallMemory, context: Context) -> Any:
+        request = await call.read_request(context)
+        if not is_batch:
+            current_request().raise_if_expired()
+            validate_message(request)
+        return request
+
+    async def wrapped(_requests: Any, context: Context) -> bytes:
         metadata = context.invocation_metadata() or ()
         trace_scope = use_context(new_unsampled_context()) if is_health_check else _server_span(method, metadata)
         request_context = _build_request_context(metadata, context)
         with duration.time(), trace_scope, use_request_context(request_context):
             try:
-                await check_access(method, context)
-                if not is_batch:
-                    request_context.raise_if_expired()
-                if isinstance(request, InvalidRequestError):
-                    raise request
-                if not is_batch:
-                    validate_message(request)
-                response = await handler(request, context)
+                call = await admit(context)
+                response = serialize(await handler(await read_valid_request(call, context), context))
             except grpc.aio.AbortError:
                 raise
             except NotImplementedError:
@@ -216,7 +231,11 @@ async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
     status = to_rich_status(error)
     add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
     _record_status(method, code_pb2.Code.Name(status.code), error.message)
-    await context.abort_with_status(_with_pushback(rpc_status.to_status(status), get_retry_after(error)))
+    try:
+        await context.abort_with_status(_with_pushback(rpc_status.to_status(status), get_retry_after(error)))
+    except grpc.aio.InternalError:
+        # The client has gone. gRPC would log this error, so any client could flood the log.
+        raise asyncio.CancelledError from None
     raise AssertionError("abort_with_status must raise")
 
 
@@ -240,13 +259,15 @@ def create_server(
         service_names: The full names of the services, for health checks, reflection and metrics.
         add_servicers: Registers the servicers on the server.
         authorise: Runs before every call, except health checks and reflection.
-        connection_options: Port sharing and the maximum connection age.
+        connection_options: Port sharing, the maximum connection age and the memory budget.
         request_bytes_max: The size limit for a request message.
 
     Returns:
         The server, and an async function that sets its health status to serving (True) or not serving (False).
     """
-    interceptor = _Interceptor(authorise)
+    timeout_seconds = FIRST_MESSAGE_TIMEOUT_SECONDS + connection_options.breakpoint_seconds
+    memory = GrpcMemoryLimiter(connection_options.memory_bytes, request_bytes_max, timeout_seconds)
+    interceptor = _Interceptor(authorise, memory)
     breakpoint_ms = round(connection_options.breakpoint_seconds * 1000)
     server = grpc.aio.server(
         interceptors=[interceptor],
@@ -262,6 +283,10 @@ def create_server(
             ("grpc.max_connection_age_grace_ms", CONNECTION_AGE_GRACE_MS + breakpoint_ms),
             ("grpc.max_allowed_incoming_connections", CONNECTIONS_MAX),
             ("grpc.max_concurrent_streams", CONCURRENT_STREAMS_MAX),
+            ("grpc.server.max_pending_requests", PENDING_CALLS_MAX),
+            ("grpc.server.max_pending_requests_hard_limit", PENDING_CALLS_MAX),
+            # Probing enlarges every call's window to megabytes, which a client can fill before the server reads.
+            ("grpc.http2.bdp_probe", 0),
             # A client that pings more often gets `too_many_pings`. The default is five minutes.
             ("grpc.http2.min_ping_interval_without_data_ms", PEER_KEEPALIVE_MS // 2),
         ],
@@ -277,16 +302,10 @@ def create_server(
     server.stop = stop_with_streams  # type: ignore[method-assign]  # the server class cannot be subclassed
     add_servicers(server)
     _init_call_metrics(service_names)
-    health_servicer = health.aio.HealthServicer()
+    health_servicer = HealthServicer(service_names)
     health_pb2_grpc.add_HealthServicer_to_server(health_servicer, server)
     enable_reflection((*service_names, health.SERVICE_NAME), server)
-
-    async def set_serving(is_serving: bool) -> None:
-        status = health_pb2.HealthCheckResponse.SERVING if is_serving else health_pb2.HealthCheckResponse.NOT_SERVING
-        for name in ("", *service_names):
-            await health_servicer.set(name, status)
-
-    return server, set_serving
+    return server, health_servicer.set_serving
 
 
 def keepalive_options(interval_ms: int, timeout_ms: int) -> list[tuple[str, int]]:

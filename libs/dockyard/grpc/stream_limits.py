@@ -4,12 +4,13 @@ import asyncio
 import inspect
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from typing import Any, Self
 
 import grpc
 
 from dockyard.errors import DockyardError, InvalidRequestError
+from dockyard.grpc.call_memory import CallMemory
 from dockyard.grpc.validation import validate_message
 from dockyard.runtime.request_context import current_request
 
@@ -17,24 +18,21 @@ from dockyard.runtime.request_context import current_request
 # The limit applies to each caller of a connection, because a gateway sends the calls of many users over one.
 STREAMS_MAX = 16
 
-HANDLER_FACTORIES = {
-    (False, True): grpc.unary_stream_rpc_method_handler,
-    (True, False): grpc.stream_unary_rpc_method_handler,
-    (True, True): grpc.stream_stream_rpc_method_handler,
-}
-
-
 Context = grpc.aio.ServicerContext[Any, Any]
+CallAdmitter = Callable[[Context], Awaitable[CallMemory]]
 
 
 class ClosableGrpcRequestIterator:
     """An async iterator over a gRPC stream's requests that the server can close during a read.
 
-    Iteration raises `InvalidRequestError` for a message that cannot be parsed.
+    Iteration raises `InvalidRequestError` for a message that cannot be parsed, and `UnavailableError` if the first
+    message does not arrive in time.
     """
 
-    def __init__(self, requests: AsyncIterator[Any]) -> None:
+    def __init__(self, requests: AsyncIterator[Any], call: CallMemory) -> None:
         self._requests = requests
+        self._call = call
+        self._deadline: AbstractAsyncContextManager[None] = call.first_message_deadline()
         self._reader: asyncio.Task[Any] | None = None
         self._is_closed = False
 
@@ -46,7 +44,8 @@ class ClosableGrpcRequestIterator:
             raise StopAsyncIteration
         self._reader = reader = asyncio.current_task()
         try:
-            request = await anext(self._requests)
+            async with self._deadline:
+                request = await anext(self._requests, grpc.aio.EOF)
         except asyncio.CancelledError:
             if not self._should_stop():
                 raise
@@ -54,7 +53,10 @@ class ClosableGrpcRequestIterator:
             reader.uncancel()
             raise StopAsyncIteration from None
         finally:
-            self._reader = None
+            self._reader, self._deadline = None, nullcontext()
+        if request is grpc.aio.EOF:
+            self._call.end_requests()
+            raise StopAsyncIteration
         if isinstance(request, InvalidRequestError):
             raise request
         return request
@@ -73,16 +75,10 @@ class GrpcStreamLimiter:
     """A tracker of a gRPC server's open streams that rejects more than `STREAMS_MAX` per connection and caller.
 
     Args:
-        check_access: Raises if a call is not allowed. It receives the method name and the call's context.
         abort: Aborts a call with an error. It receives the method name, the call's context and the error.
     """
 
-    def __init__(
-        self,
-        check_access: Callable[[str, Context], Awaitable[None]],
-        abort: Callable[[str, Context, Exception], Awaitable[Any]],
-    ) -> None:
-        self._check_access = check_access
+    def __init__(self, abort: Callable[[str, Context, Exception], Awaitable[Any]]) -> None:
         self._abort = abort
         self._open_counts: Counter[tuple[str, str]] = Counter()
         self._request_iterators: set[ClosableGrpcRequestIterator] = set()
@@ -102,17 +98,16 @@ class GrpcStreamLimiter:
         for task in self._server_stream_tasks:
             task.cancel()
 
-    def wrap_handler(
-        self, method: str, handler: "grpc.RpcMethodHandler[Any, Any]", deserializer: Callable[[bytes], Any]
-    ) -> "grpc.RpcMethodHandler[Any, Any]":
+    def wrap_handler(self, method: str, handler: "grpc.RpcMethodHandler[Any, Any]", admit: CallAdmitter) -> Any:
         """Wrap a streaming gRPC handler to limit the open streams per connection and send errors with their details.
 
-        A call over the limit fails with RESOURCE_EXHAUSTED. `deserializer` replaces the handler's request deserializer.
+        A call over the limit fails with RESOURCE_EXHAUSTED. `admit` raises if a call is not allowed. The result
+        takes a stream of requests, even if `handler` takes a single one.
         """
         method_handler: Any = handler.unary_stream or handler.stream_unary or handler.stream_stream
 
-        async def handle_with_limit(request: Any, context: grpc.aio.ServicerContext[Any, Any]) -> Any:
-            await self._check_call(method, context, None if handler.request_streaming else request)
+        async def handle_with_limit(requests: Any, context: grpc.aio.ServicerContext[Any, Any]) -> Any:
+            call, request = await self._start_call(method, context, admit, is_client_stream=handler.request_streaming)
             caller = current_request().caller
             connection = (context.peer(), caller.id if caller else "")
             if self._open_counts[connection] >= STREAMS_MAX:
@@ -123,7 +118,7 @@ class GrpcStreamLimiter:
             self._open_counts[connection] += 1
             try:
                 with (
-                    self._track_client_stream(request)
+                    self._track_client_stream(requests, call)
                     if handler.request_streaming
                     else self._track_server_stream(request) as incoming
                 ):
@@ -152,26 +147,27 @@ class GrpcStreamLimiter:
                 await self._abort(method, context, error)
             return None
 
-        return HANDLER_FACTORIES[handler.request_streaming, handler.response_streaming](
-            handle_with_limit,
-            request_deserializer=deserializer,
-            response_serializer=handler.response_serializer,
-        )
+        return handle_with_limit
 
-    async def _check_call(self, method: str, context: Context, request: Any) -> None:
-        """Abort a call that is not allowed, or whose `request` is invalid. For a client stream, `request` is None."""
+    async def _start_call(
+        self, method: str, context: Context, admit: CallAdmitter, *, is_client_stream: bool
+    ) -> tuple[CallMemory, Any]:
+        """Admit a call and read its valid request, or abort it. The request of a client stream is None."""
         try:
-            await self._check_access(method, context)
-            if isinstance(request, InvalidRequestError):
-                raise request
-            if request is not None:
+            call, request = await admit(context), None
+            if not is_client_stream:
+                request = await call.read_request(context)
                 validate_message(request)
         except DockyardError as error:
             await self._abort(method, context, error)
+            raise
+        return call, request
 
     @contextmanager
-    def _track_client_stream(self, requests: AsyncIterator[Any]) -> Iterator[ClosableGrpcRequestIterator]:
-        iterator = ClosableGrpcRequestIterator(requests)
+    def _track_client_stream(
+        self, requests: AsyncIterator[Any], call: CallMemory
+    ) -> Iterator[ClosableGrpcRequestIterator]:
+        iterator = ClosableGrpcRequestIterator(requests, call)
         self._request_iterators.add(iterator)
         if self._is_closed:
             iterator.close()

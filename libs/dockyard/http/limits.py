@@ -1,13 +1,19 @@
-"""ASGI middleware that enforces header size limits and a body timeout, and detects client disconnects."""
+"""ASGI middleware that limits the headers, body time and memory of requests, and detects client disconnects."""
 
 import asyncio
 import math
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from dockyard.http.problem_details import BODY_TOO_LARGE, problem_response
+from dockyard.errors import OverloadedError
+from dockyard.http.connection_memory import CONNECTION_KEY, MeteredConnection
+from dockyard.http.normalisation import PROBE_PATHS, route_path
+from dockyard.http.problem_details import BODY_TOO_LARGE, problem_response, to_problem_response
+from dockyard.runtime.memory_budget import MIB, MemoryBudget, Reservation
 from dockyard.runtime.request_context import REQUEST_CONTEXT_EXTENSION, ClientDisconnectFlag, RequestContext
 from dockyard.telemetry import metrics
 
@@ -15,6 +21,10 @@ from dockyard.telemetry import metrics
 MAX_HEADER_BYTES = 32 * 1024
 # The default of FastAPI's `max_body_size`, which a route can override.
 MAX_BODY_BYTES = 64 * 1024
+# An estimate of how much more memory a body takes once it is parsed.
+PARSED_BODY_FACTOR = 10
+# Health checks have their own budget, so that a busy replica is not taken for a dead one.
+PROBE_MEMORY_BYTES = 4 * MIB
 
 _CLOSE = (b"connection", b"close")
 _PLAIN_TEXT = (b"content-type", b"text/plain; charset=utf-8")
@@ -30,21 +40,91 @@ class RequestLimitsMiddleware:
         app: The application to protect.
         body_timeout_seconds: The time from the application's first read of a body to its last byte. A slower client
             gets 408. Also the time that a client has to accept each part of a streamed response.
+        memory_bytes: The budget of the requests that the application works on. A request that does not fit gets 429.
     """
 
-    def __init__(self, app: ASGIApp, body_timeout_seconds: float) -> None:
+    def __init__(self, app: ASGIApp, body_timeout_seconds: float, memory_bytes: int) -> None:
         self._app = app
+        self._requests = MemoryBudget(memory_bytes)
+        self._probes = MemoryBudget(PROBE_MEMORY_BYTES)
         self._body_timeout_seconds = body_timeout_seconds
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Reject a request with oversized or ambiguous headers, or serve it with a body timeout."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
-        elif rejection := _check_headers(scope):
-            metrics.HTTP_REQUESTS.labels("_OTHER", "unmatched", rejection.status_code).inc()
-            await rejection(scope, receive, send)
-        else:
-            await _BodyTimeoutAndDisconnectWatcher(scope, receive, send, self._body_timeout_seconds).run(self._app)
+            return
+        memory = _RequestMemory(scope["state"].pop(CONNECTION_KEY), self._create_reservation(scope))
+        try:
+            if rejection := _check_headers(scope) or memory.acquire(scope):
+                metrics.HTTP_REQUESTS.labels("_OTHER", "unmatched", rejection.status_code).inc()
+                await rejection(scope, receive, send)
+            else:
+                watcher = _BodyTimeoutAndDisconnectWatcher(scope, receive, send, self._body_timeout_seconds, memory)
+                await watcher.run(self._app)
+        finally:
+            memory.release()
+
+    def _create_reservation(self, scope: Scope) -> Reservation:
+        # The token is not verified yet. A request with a false one is rejected before it has held its memory for long.
+        address = (scope.get("client") or ("",))[0]
+        if route_path(scope) in PROBE_PATHS:
+            return Reservation(self._probes, address)
+        token = next((value for name, value in scope["headers"] if name == b"authorization"), None)
+        return Reservation(self._requests, token or address)
+
+
+class _RequestMemory:
+    """The memory of one request. It counts against the connection's budget instead while it waits for the client."""
+
+    def __init__(self, connection: MeteredConnection, reservation: Reservation) -> None:
+        self.connection = connection
+        self._reservation = reservation
+        self._size = 0
+        self._has_responded = False
+        connection.start_request(self._reserve_unread_data)
+
+    def acquire(self, scope: Scope, body_bytes: int = 0) -> Response | None:
+        """Reserve the request's memory, or return the response for a client that has no room."""
+        self._size = self.connection.estimate_request_bytes(PARSED_BODY_FACTOR * body_bytes)
+        try:
+            self._reservation.acquire(self._size)
+        except OverloadedError as error:
+            return to_problem_response(error, scope)
+        self._set_running(True)
+        return None
+
+    @contextmanager
+    def waiting_for_client(self) -> Iterator[None]:
+        self._reservation.resize(0)
+        self._set_running(False)
+        try:
+            yield
+        finally:
+            self._reservation.resize(self._size)
+            self._set_running(True)
+
+    def end_response(self) -> None:
+        """Leave the connection to its next request. Background tasks of this one may still run."""
+        if not self._has_responded:
+            self._has_responded = True
+            self.connection.end_request()
+
+    def release(self) -> None:
+        self.end_response()
+        self._size = 0
+        self._reservation.resize(0)
+
+    def _reserve_unread_data(self) -> bool:
+        if not self._reservation.has_room():
+            return False
+        self._size = max(self._size, self.connection.estimate_request_bytes(0))
+        self._reservation.resize(self._size)
+        return True
+
+    def _set_running(self, is_running: bool) -> None:
+        if not self._has_responded:
+            self.connection.set_running(is_running)
 
 
 def _check_headers(scope: Scope) -> Response | None:
@@ -67,10 +147,14 @@ def _rejection(scope: Scope, status: int, code: str, detail: str) -> Response:
 class _BodyTimeoutAndDisconnectWatcher:
     """The state of one HTTP request, which enforces the body timeout and watches for a client disconnect."""
 
-    def __init__(self, scope: Scope, receive: Receive, send: Send, body_timeout_seconds: float) -> None:
+    def __init__(
+        self, scope: Scope, receive: Receive, send: Send, body_timeout_seconds: float, memory: _RequestMemory
+    ) -> None:
         self._scope = scope
         self._receive = receive
-        self._send = send
+        self._server_send = send
+        self._memory = memory
+        self._body_bytes = 0
         self._body_timeout_seconds = body_timeout_seconds
         headers = dict(scope["headers"])
         body_bytes = math.inf if b"transfer-encoding" in headers else int(headers.get(b"content-length", 0))
@@ -97,6 +181,8 @@ class _BodyTimeoutAndDisconnectWatcher:
                 self._watcher.cancel()
 
     async def _watch_for_disconnect(self) -> None:
+        if not self._response_complete:
+            self._memory.connection.finish_reading()
         while (await self._receive())["type"] != "http.disconnect":
             pass
         # The server also reports a disconnect after a complete response, when background tasks may still run.
@@ -117,12 +203,25 @@ class _BodyTimeoutAndDisconnectWatcher:
         if self._body_deadline is None:
             self._body_deadline = asyncio.get_running_loop().time() + self._body_timeout_seconds
         try:
-            async with asyncio.timeout_at(self._body_deadline):
-                return await self._receive()
+            with self._memory.waiting_for_client():
+                async with asyncio.timeout_at(self._body_deadline):
+                    message = await self._receive()
         except TimeoutError:
             detail = f"the request body did not arrive within {self._body_timeout_seconds:g} seconds"
             self._rejection = _rejection(self._scope, 408, "request-timeout", detail)
             raise HTTPException(408, detail) from None
+        self._body_bytes += len(message.get("body", b""))
+        is_last = message["type"] == "http.request" and not message.get("more_body")
+        if is_last and (rejection := self._memory.acquire(self._scope, self._body_bytes)):
+            self._rejection = rejection
+            raise HTTPException(rejection.status_code)
+        return message
+
+    async def _send(self, message: Message) -> None:
+        with self._memory.waiting_for_client() if self._memory.connection.is_write_paused else nullcontext():
+            await self._server_send(message)
+        if message["type"] == "http.response.body" and not message.get("more_body"):
+            self._memory.end_response()
 
     async def _app_send(self, message: Message) -> None:
         if message["type"] == "http.response.start":

@@ -5,16 +5,20 @@ import signal
 import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 import uvicorn
 from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from uvicorn.config import HTTP_PROTOCOLS
+from uvicorn.importer import import_from_string
 
 from dockyard.errors import StartupError
 from dockyard.http.allowed_hosts import AllowedHostsMiddleware
+from dockyard.http.connection_memory import HttpConnectionLimiter
 from dockyard.http.limits import MAX_HEADER_BYTES, RequestLimitsMiddleware
 from dockyard.runtime.certificates import CertificateStore
+from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 from dockyard.runtime.sockets import HTTP_BACKLOG
 
 # Longer than the 60 seconds of common load balancers, so that they close an idle connection first.
@@ -38,6 +42,7 @@ class HttpServerOptions:
         cors_origins: Origins that may call the API from a browser. Empty disables CORS.
         allowed_hosts: The values that the `Host` header may have, without a port. `*` is a wildcard.
         certificates: Enables mutual TLS.
+        memory_bytes: The budget of the requests in progress, and also that of the connections that wait for a client.
     """
 
     drain_seconds: float = 10.0
@@ -48,13 +53,15 @@ class HttpServerOptions:
     cors_origins: Sequence[str] = ()
     allowed_hosts: Sequence[str] = ("localhost", "127.0.0.1")
     certificates: CertificateStore | None = None
+    memory_bytes: int = DEFAULT_REQUEST_MEMORY_MIB * MIB
 
 
 class HttpServer:
     """A uvicorn server for one application on a socket that is already bound."""
 
     def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpServerOptions) -> None:
-        app = RequestLimitsMiddleware(AllowedHostsMiddleware(app, options.allowed_hosts), options.body_timeout_seconds)
+        app = AllowedHostsMiddleware(app, options.allowed_hosts)
+        app = RequestLimitsMiddleware(app, options.body_timeout_seconds, options.memory_bytes)
         if options.cors_origins:
             # Around the whole application, so that a browser can read error responses too.
             app = CORSMiddleware(
@@ -108,9 +115,11 @@ class HttpServer:
 
 def _build_config(app: ASGIApp, options: HttpServerOptions) -> uvicorn.Config:
     certificates = options.certificates
+    protocol_class = import_from_string(HTTP_PROTOCOLS[options.parser])
+    create_protocol: Any = HttpConnectionLimiter(protocol_class, options.memory_bytes).create_protocol
     return uvicorn.Config(
         app,
-        http=options.parser,
+        http=create_protocol,
         h11_max_incomplete_event_size=MAX_HEADER_BYTES,
         ws="none",
         lifespan="on",

@@ -35,6 +35,12 @@ from dockyard.validation import TRANSACTION_ID
 PARTICIPANT_SERVICE = participant_pb2.DESCRIPTOR.services_by_name["ParticipantService"].full_name
 # Commands of one stream whose result has not been written yet. At this limit the stream stops reading (backpressure).
 IN_FLIGHT_MAX = 8192
+# The same for the bytes of the commands and results of all streams together. A stream that holds at most
+# `STREAM_BYTES_MIN` keeps reading, so that slow commands on one stream do not stop the others.
+IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024
+STREAM_BYTES_MIN = 256 * 1024
+# The task and the parsed objects of one command.
+COMMAND_OVERHEAD_BYTES = 4 * 1024
 SEQUENCE_MAX = 2**62
 METHOD = "dockyard.v1.ParticipantService/Execute"
 # A command is reported as slow after this multiple of the median latency, but not before `SLOW_SECONDS_MIN`.
@@ -115,6 +121,7 @@ class CommandStreamHandler:
         self._slow_seconds_max = slow_seconds_max
         # The latencies of the most recent commands, in seconds.
         self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
+        self._writers: set[_StreamResponseWriter] = set()
 
     async def serve(self, requests: AsyncIterable[participant_pb2.ExecuteRequest], context: Any) -> None:
         """Execute the saga commands of one gRPC stream, until the client has closed it and every result is sent.
@@ -123,6 +130,15 @@ class CommandStreamHandler:
             InvalidRequestError: If a message has too many commands or an invalid sequence number.
         """
         writer = _StreamResponseWriter(context.write, self._clock)
+        self._writers.add(writer)
+        try:
+            await self._serve_stream(requests, writer)
+        finally:
+            self._writers.remove(writer)
+
+    async def _serve_stream(
+        self, requests: AsyncIterable[participant_pb2.ExecuteRequest], writer: "_StreamResponseWriter"
+    ) -> None:
         async with asyncio.TaskGroup() as writer_group:
             writer_group.create_task(writer.write_all())
             async with asyncio.TaskGroup() as command_group:
@@ -136,10 +152,17 @@ class CommandStreamHandler:
                             f"first_sequence must be 0 to {SEQUENCE_MAX}, not {request.first_sequence}"
                         )
                     await writer.reserve(len(request.commands))
-                    command_group.create_task(self._serve(request, writer))
+                    size = 2 * request.ByteSize() + COMMAND_OVERHEAD_BYTES * len(request.commands)
+                    writer.held_bytes += size
+                    command_group.create_task(self._serve(request, size, writer))
+                    await writer.wait_until(lambda: self._may_read(writer))
             writer.close()
 
-    async def _serve(self, request: participant_pb2.ExecuteRequest, writer: "_StreamResponseWriter") -> None:
+    def _may_read(self, writer: "_StreamResponseWriter") -> bool:
+        total_bytes = sum(item.held_bytes for item in self._writers)
+        return writer.held_bytes <= STREAM_BYTES_MIN or total_bytes < IN_FLIGHT_BYTES_MAX
+
+    async def _serve(self, request: participant_pb2.ExecuteRequest, size: int, writer: "_StreamResponseWriter") -> None:
         loop = asyncio.get_running_loop()
         started_at, pending = (
             loop.time(),
@@ -159,6 +182,7 @@ class CommandStreamHandler:
                 await asyncio.gather(*map(run_command, sorted(pending), request.commands))
         finally:
             timer.cancel()
+            writer.release(size)
         self._calls_metric.inc()
 
     def _slow_threshold_seconds(self) -> float:
@@ -177,16 +201,27 @@ class _StreamResponseWriter:
         self._has_more = asyncio.Event()
         self._has_capacity = asyncio.Event()
         self._in_flight = 0
+        # The estimated memory of the running commands and the unsent results.
+        self.held_bytes = 0
         self._is_closed = False
 
     async def reserve(self, count: int) -> None:
         """Wait until a gRPC stream is below its limit of commands in flight, then add `count` to those in flight."""
-        while self._in_flight >= IN_FLIGHT_MAX:
-            self._has_capacity.clear()
-            await self._has_capacity.wait()
+        await self.wait_until(lambda: self._in_flight < IN_FLIGHT_MAX)
         self._in_flight += count
 
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Wait for a condition. It is checked again whenever this stream has released memory."""
+        while not condition():
+            self._has_capacity.clear()
+            await self._has_capacity.wait()
+
+    def release(self, size: int) -> None:
+        self.held_bytes -= size
+        self._has_capacity.set()
+
     def add(self, sequence: int, result: participant_pb2.Result) -> None:
+        self.held_bytes += _estimate_bytes(result)
         self._sequences.append(sequence)
         self._results.append(result)
         self._has_more.set()
@@ -218,7 +253,11 @@ class _StreamResponseWriter:
             )
             await self._write(response)
         self._in_flight -= len(sequences)
-        self._has_capacity.set()
+        self.release(sum(map(_estimate_bytes, results)))
+
+
+def _estimate_bytes(result: participant_pb2.Result) -> int:
+    return COMMAND_OVERHEAD_BYTES + result.ByteSize()
 
 
 def create_servicer(context: ServiceContext) -> ParticipantServicer:

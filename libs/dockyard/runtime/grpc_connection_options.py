@@ -1,6 +1,8 @@
-"""Connection options of a gRPC server: the maximum connection age and port sharing."""
+"""Connection options of a gRPC server: the maximum connection age, port sharing and the memory budget."""
 
 from dataclasses import dataclass
+
+from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 
 # The server closes every connection at this age. Calls in flight can finish, and later calls use a new connection, so
 # the client resolves the name again and finds new replicas. Closing only idle connections would sometimes fail a call
@@ -22,11 +24,13 @@ class GrpcServerConnectionOptions:
         max_age_seconds: The age at which the server gracefully closes a connection.
         reuse_port: If true, another process may listen on the same port (`SO_REUSEPORT`).
         breakpoint_seconds: Added to the time that a ping or a call on an old connection may take.
+        memory_bytes: The memory that the calls of all users may hold together.
     """
 
     max_age_seconds: float = CONNECTION_AGE_SECONDS_MAX
     reuse_port: bool = False
     breakpoint_seconds: float = 0.0
+    memory_bytes: int = DEFAULT_REQUEST_MEMORY_MIB * MIB
 
     @classmethod
     def from_shutdown_delay(cls, shutdown_delay_seconds: float, *, reuse_port: bool) -> "GrpcServerConnectionOptions":

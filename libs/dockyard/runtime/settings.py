@@ -17,6 +17,7 @@ from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
 from dockyard.runtime.grpc_connection_options import GrpcServerConnectionOptions
+from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
@@ -255,6 +256,13 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         le=3600,
         description="How long a client may take to send a request body, or to accept a part of a streamed response.",
     )
+    request_memory_mib: int = Field(
+        default=DEFAULT_REQUEST_MEMORY_MIB,
+        ge=8,
+        le=65_536,
+        description="Size of each memory budget for requests and connections. Raise it, together with the container's"
+        " limit, for more concurrent requests or for more than five replicas of a calling service.",
+    )
     http_parser: Literal["h11", "httptools"] = Field(
         default="h11",
         description="HTTP parser of the REST API. `httptools` needs less CPU but accepts headers of any size: use it"
@@ -462,7 +470,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         options = GrpcServerConnectionOptions.from_shutdown_delay(
             self.shutdown_delay_seconds, reuse_port=self.reuse_port
         )
-        return replace(options, breakpoint_seconds=self.breakpoint_seconds)
+        return replace(options, breakpoint_seconds=self.breakpoint_seconds, memory_bytes=self.request_memory_mib * MIB)
 
 
 def split_list(setting: str) -> list[str]:

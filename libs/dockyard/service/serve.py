@@ -33,6 +33,7 @@ from dockyard.runtime import failpoints
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
 from dockyard.runtime.certificates import CertificateStore, get_certificate_store
 from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.memory_budget import MIB
 from dockyard.runtime.settings import (
     InvalidSettingsError,
     MigrationSettings,
@@ -63,6 +64,9 @@ OPEN_FILES_LIMIT = 4096
 # Errors that restarting a task cannot fix. After `StartupError`, an operator must change the environment. After
 # `MemoryError`, any in-memory state may be inconsistent.
 FATAL_ERRORS = (StartupError, MemoryError)
+
+# Only operators and monitoring use the admin port.
+ADMIN_MEMORY_BYTES = 8 * MIB
 
 log = get_logger(__name__)
 
@@ -280,8 +284,9 @@ def _create_http_servers(
         root_path=settings.root_path,
         forwarded_allow_ips=settings.forwarded_allow_ips,
         cors_origins=split_list(settings.cors_origins),
+        memory_bytes=settings.request_memory_mib * MIB,
     )
-    admin = replace(common, certificates=certificates)
+    admin = replace(common, certificates=certificates, memory_bytes=ADMIN_MEMORY_BYTES)
     return HttpServer(components.app, sockets[0], public), HttpServer(components.admin_app, sockets[1], admin)
 
 

@@ -23,6 +23,8 @@ SERVICE = "opentelemetry.proto.collector.trace.v1.TraceService"
 EMPTY_RESPONSE = b""
 # Each service sends one request at a time, of at most 4 MB (gRPC's default limit, compressed or not).
 CONCURRENT_RPCS_MAX = 16
+# Calls that gRPC's core has received and not yet passed to Python.
+PENDING_CALLS_MAX = 128
 
 
 @contextmanager
@@ -47,7 +49,12 @@ def run_receiver(store: SpanStore, port: int = 0) -> Iterator[str]:
     # One thread, because the store allows only one writer. With no deserialiser, requests arrive as raw bytes.
     server = grpc.server(
         ThreadPoolExecutor(max_workers=1),
-        options=[("grpc.so_reuseport", 0)],
+        # Without probing, a call that waits for the thread can send only 64 KiB.
+        options=[
+            ("grpc.so_reuseport", 0),
+            ("grpc.http2.bdp_probe", 0),
+            ("grpc.server.max_pending_requests_hard_limit", PENDING_CALLS_MAX),
+        ],
         maximum_concurrent_rpcs=CONCURRENT_RPCS_MAX,
     )
     handlers: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {"Export": grpc.unary_unary_rpc_method_handler(export)}

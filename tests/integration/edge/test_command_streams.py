@@ -15,6 +15,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, RejectedError, UnavailableError
 from dockyard.grpc import multiplexer as grpc_multiplexer
 from dockyard.grpc import server
+from dockyard.grpc.call_memory import CallMemory, GrpcMemoryLimiter
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.grpc.server import create_server
@@ -342,7 +343,8 @@ async def test_large_result_set_is_split_across_messages(peer: grpc.aio.Channel)
 
 
 async def test_stream_opened_during_shutdown_is_closed() -> None:
-    streams = GrpcStreamLimiter(allow_all, lambda *_: _as_awaitable(True))
+    streams = GrpcStreamLimiter(lambda *_: _as_awaitable(True))
+    memory = GrpcMemoryLimiter(2**20, 2**10, WAIT_TIMEOUT_SECONDS)
     streams.close()
 
     async def listen(requests: AsyncIterator[Any], _: Any) -> None:
@@ -357,10 +359,12 @@ async def test_stream_opened_during_shutdown_is_closed() -> None:
         def peer(self) -> str:
             return "test-client"
 
+    async def admit(context: Any) -> CallMemory:
+        return memory.admit(context, None, 0, is_client_stream=True)
+
     handler: Any = grpc.stream_stream_rpc_method_handler(cast("Any", listen))
-    bounded: Any = streams.wrap_handler("test", handler, bytes)
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        await bounded.stream_stream(no_requests(), FakeServicerContext())
+        await streams.wrap_handler("test", handler, admit)(no_requests(), FakeServicerContext())
 
 
 @pytest.mark.parametrize(("error", "responses"), [(RejectedError("no"), 0), (UnavailableError("stopping"), 1)])

@@ -22,9 +22,9 @@ MUTANTS = (
     ),
     Mutant(
         "gRPC streams are not authorised",
-        "libs/dockyard/grpc/stream_limits.py",
-        "await self._check_access(method, context)",
-        "pass",
+        "libs/dockyard/grpc/server.py",
+        "if not _is_open(method):",
+        "if not _is_open(method) and not is_client_stream:",
         (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
     ),
     Mutant(
@@ -33,6 +33,13 @@ MUTANTS = (
         'if name != "aud" and "aud" in claims:',
         "if False:",
         ("tests/unit/edge/test_provider_tokens.py::test_a_relaxed_setting_admits_no_token_for_another_use",),
+    ),
+    Mutant(
+        "gRPC calls are admitted beyond the memory budget",
+        "libs/dockyard/grpc/call_memory.py",
+        "self._reservation.acquire(self._total_bytes)\n        self._is_released",
+        "self._is_released",
+        ("tests/integration/edge/test_memory_limits.py::test_an_unread_large_response_uses_up_its_callers_share",),
     ),
     Mutant(
         "a cached token never expires",
