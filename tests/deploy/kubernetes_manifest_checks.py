@@ -375,7 +375,6 @@ def test_the_development_console_follows_the_components(tree: Path) -> None:
     assert with_all == plain | {"DOCKYARD_TLS_DIRECTORY": "/tls"}
 
 
-@pytest.mark.parametrize("path", OVERLAYS, indirect=True)
 def test_only_the_migration_gets_the_password_of_the_database_owner(manifests: Sequence[Manifest]) -> None:
     for name, item in service_deployments(manifests).items():
         spec = item["spec"]["template"]["spec"]
@@ -390,6 +389,7 @@ def test_only_the_migration_gets_the_password_of_the_database_owner(manifests: S
         ]
 
 
+@pytest.mark.parametrize("path", OVERLAYS, indirect=True)
 def test_referenced_secrets_accounts_and_volumes_exist(manifests: Sequence[Manifest]) -> None:
     # The user creates the certificates, and in production also the services' secrets.
     secrets = {f"{name}-tls" for name in (*service_deployments(manifests), "tools")}

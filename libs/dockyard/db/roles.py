@@ -79,7 +79,9 @@ _FIND_EXCESS_PRIVILEGE = text(
         WHEN {_IS_OWNER} THEN 'owns the tables'
         WHEN EXISTS (SELECT FROM pg_database WHERE datname = current_database()
                         AND (pg_has_role(datdba, 'MEMBER') OR has_database_privilege(oid, 'CREATE, TEMPORARY')))
-          OR EXISTS (SELECT FROM pg_namespace WHERE has_schema_privilege(oid, 'CREATE')) THEN 'can create tables'
+            THEN 'can create schemas or temporary tables'
+        WHEN EXISTS (SELECT FROM pg_namespace WHERE has_schema_privilege(oid, 'CREATE'))
+            THEN 'can create tables (revoke CREATE on each schema from it and from PUBLIC)'
         WHEN EXISTS (SELECT FROM pg_trigger WHERE tgname = 'dockyard_append_only'
                         AND has_table_privilege(tgrelid, 'UPDATE, DELETE, TRUNCATE, TRIGGER'))
             THEN 'has too many privileges on an append-only table'

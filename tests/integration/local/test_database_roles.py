@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import asyncpg
 import pytest
@@ -22,6 +23,8 @@ from tests.integration.eventsourcing.trips import run_trips
 from tests.temp_databases import TempDatabaseManager
 
 DOCUMENTED_SQL = (Path(__file__).parents[3] / "examples/how_to/separate_owner.sql").read_text()
+# The default since PostgreSQL 15. Before, only a superuser can do this.
+CLOSE_PUBLIC_SCHEMA = "GRANT CREATE ON SCHEMA public TO pg_database_owner; REVOKE CREATE ON SCHEMA public FROM PUBLIC"
 CREATE_TABLES = (
     "CREATE TABLE lamps (id serial PRIMARY KEY, name text)",
     "CREATE TABLE sales (id serial, lamp int REFERENCES lamps ON DELETE CASCADE, note text) PARTITION BY RANGE (id)",
@@ -56,12 +59,15 @@ async def execute(url: str, statements: str) -> None:
 class Lamps:
     """A service's database and migrations, on a server whose admin is no superuser, as on a managed PostgreSQL."""
 
+    superuser_url: str
     admin_url: str
     spec: DatabaseSpec
     directory: Path
 
     async def provision(self, **changes: Any) -> DatabaseUrls:
-        return (await provision_databases(self.admin_url, [replace(self.spec, **changes)]))["lamps"]
+        urls = await provision_databases(self.admin_url, [replace(self.spec, **changes)])
+        await execute(urlsplit(self.superuser_url)._replace(path=f"/{self.spec.name}").geturl(), CLOSE_PUBLIC_SCHEMA)
+        return urls["lamps"]
 
     async def migrate(self, urls: DatabaseUrls, *statements: str) -> None:
         """Add a migration with the statements, if there are any, and migrate the database."""
@@ -85,7 +91,7 @@ async def lamps(administrator: TempDatabaseManager, tmp_path: Path) -> AsyncIter
     await execute(administrator.url, f"CREATE ROLE {name}_admin LOGIN CREATEDB CREATEROLE PASSWORD 'admin'")
     (tmp_path / "versions").mkdir()
     admin_url = build_database_url(administrator.url, "postgres", f"{name}_admin", "admin")
-    yield Lamps(admin_url, DatabaseSpec("lamps", name, "service", "owner"), tmp_path)
+    yield Lamps(administrator.url, admin_url, DatabaseSpec("lamps", name, "service", "owner"), tmp_path)
     await administrator.drop(name)
     await execute(administrator.url, f"DROP ROLE IF EXISTS {name}, {name}_owner, {name}_admin")
 
