@@ -28,10 +28,14 @@ DEFAULT_HINT = "correct or unset DOCKYARD_POSTGRES_URL"
 # PostgreSQL truncates longer names.
 NAME_LENGTH_MAX = 63
 IS_OWNED_BY = "SELECT pg_get_userbyid(datdba) = ANY($2::text[]::name[]) FROM pg_database WHERE datname = $1"
-# Before PostgreSQL 15, every role may create tables in `public`.
+# The owner must be able to create in a schema before it gets the objects in it. Before PostgreSQL 15, every role
+# may create tables in `public`.
 TRANSFER_OWNERSHIP = """
     ALTER DATABASE {service} OWNER TO {owner};
-    DO $$ BEGIN
+    DO $$ DECLARE name text; BEGIN
+        FOR name IN SELECT nspname FROM pg_namespace WHERE pg_get_userbyid(nspowner) = '{service}' LOOP
+            EXECUTE format('ALTER SCHEMA %I OWNER TO {owner}', name);
+        END LOOP;
         IF to_regnamespace('public') IS NOT NULL THEN
             GRANT CREATE ON SCHEMA public TO {owner};
             REVOKE CREATE ON SCHEMA public FROM PUBLIC;
