@@ -38,6 +38,7 @@ The docstring of each subpackage is the guide to its subject:
 * `dockyard.messaging`: a `Topic` carries events, with a transactional outbox, an inbox and dead letters.
 * `dockyard.choreography`: sagas that are driven by events and have no orchestrator.
 * `dockyard.eventsourcing`: an `Aggregate` is stored as its events, and projections build read models (CQRS).
+* `dockyard.erasure`: fields that are marked as personal data can be erased, even from events.
 * `dockyard.auth`: every route and gRPC method declares an access rule.
 * `dockyard.errors`: each `DockyardError` tells the caller whether it may retry.
 * `dockyard.http`, `dockyard.grpc`, `dockyard.validation`: REST and gRPC APIs.

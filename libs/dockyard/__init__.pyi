@@ -21,6 +21,8 @@ from .messaging.topics import Topic as Topic
 from .participant.action import Action as Action
 from .participant.audit_trail import ActionLabels as ActionLabels
 from .participant.external.functions import ExternalCall as ExternalCall
+from .personal_data import Personal as Personal
+from .personal_data import mark_personal as mark_personal
 from .resilience.admission_http import rate_limit as rate_limit
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .saga.builder import Saga as Saga

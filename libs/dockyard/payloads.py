@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError, Message
 
 from dockyard.errors import InvalidRequestError, PayloadTooLargeError, UnknownContractError
 from dockyard.payload_types import check_payload_type, field_values, is_model, is_pydantic
+from dockyard.personal_data import find_marks
 
 T = TypeVar("T")
 
@@ -44,7 +45,7 @@ class Codec(Generic[T]):
         name: The full name of a protobuf message, or the name of the class.
 
     Raises:
-        TypeError: If the type is not supported, or has a field whose values would change.
+        TypeError: If the type is not supported, or has a field whose values would change or could not be erased.
     """
 
     def __init__(self, payload_type: type[T] | None) -> None:
@@ -53,6 +54,7 @@ class Codec(Generic[T]):
             raise TypeError(f"{payload_type} must be one class; derive one from it, or wrap it in a model")
         if self.type is not NoneType:
             check_payload_type(self.type)
+            find_marks(self.type)
         self._is_protobuf = issubclass(self.type, Message)
         self.name: str = self.type.DESCRIPTOR.full_name if issubclass(self.type, Message) else self.type.__name__
 

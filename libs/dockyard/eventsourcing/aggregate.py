@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, ClassVar, Self
 
-from dockyard.eventsourcing.events import EventCodec, EventSchema
+from dockyard.eventsourcing.events import EncodedEvent, EventCodec
 from dockyard.eventsourcing.snapshots import SnapshotCodec
 
 
@@ -80,7 +80,7 @@ class Aggregate:
         self.position = 0
         self._recorded: list[Any] = []
         # The serialised events that no transaction has taken yet.
-        self._pending: list[tuple[EventSchema, bytes]] = []
+        self._pending: list[EncodedEvent] = []
         self._on_record: Callable[[Any], None] | None = None
         self._is_read_only = False
         # True once `apply` has raised, which may have left the state half changed.
@@ -130,7 +130,7 @@ class Aggregate:
                 f"{type(event).__name__} would not be stored: change an aggregate that came from `tx.load`"
             )
         # Serialise first: `apply` may keep a list from the event, and change it for a later event.
-        encoded = self._definition.events.encode(event)
+        encoded = self._definition.events.encode(event, self.id)
         try:
             advance(self, event)
         except BaseException:
@@ -189,8 +189,8 @@ def make_read_only(aggregate: Aggregate) -> None:
     aggregate._on_record, aggregate._is_read_only = None, True
 
 
-def take_pending(aggregate: Aggregate) -> Sequence[tuple[EventSchema, bytes]]:
-    """Return the schema and payload of each event that was recorded since the last call."""
+def take_pending(aggregate: Aggregate) -> Sequence[EncodedEvent]:
+    """Return the events that were recorded since the last call."""
     pending, aggregate._pending = aggregate._pending, []
     return pending
 

@@ -1,16 +1,17 @@
 """The stored names and schema versions of domain events, and the conversion of older versions (upcasting)."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
 from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
 from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec, contains_nul
+from dockyard.personal_data import PersonalValue, clear_values, find_values
 
 E = TypeVar("E")
 
@@ -68,6 +69,15 @@ def event(
     return declare
 
 
+class EncodedEvent(NamedTuple):
+    """An event as JSON: in full, and as the table `events` has it, with null for its personal values."""
+
+    schema: EventSchema
+    full: bytes
+    stored: bytes
+    personal: Sequence[PersonalValue]
+
+
 class EventCodec:
     """A serialiser for the events of one aggregate class."""
 
@@ -98,18 +108,28 @@ class EventCodec:
         """The current schema version of each event, by stored name."""
         return {name: schema.version for name, (schema, _) in self._by_name.items()}
 
-    def encode(self, domain_event: object) -> tuple[EventSchema, bytes]:
-        """Return an event's schema and its JSON payload.
+    def encode(self, domain_event: object, aggregate_id: str) -> EncodedEvent:
+        """Serialise an event.
 
         Raises:
-            TypeError: If a value would change, or could not be read, after it is stored.
+            TypeError: If a value would change, or could not be read, after it is stored or erased.
             InvalidRequestError: If a string has a NUL character, which PostgreSQL cannot store.
         """
         schema, codec = self._by_class[type(domain_event)]
         data = codec.to_json(domain_event)
         if contains_nul(data):
             raise InvalidRequestError(f"the event {schema.name} must not contain a NUL character")
-        return schema, msgspec.json.encode(data)
+        full, personal = msgspec.json.encode(data), find_values(codec.type, data, aggregate_id)
+        if not personal:
+            return EncodedEvent(schema, full, full, ())
+        if not all(value.subject for value in personal):
+            raise TypeError(f"the event {schema.name} has personal data, so the field of its subject must not be empty")
+        clear_values(data, personal)
+        try:
+            codec.from_json(data)
+        except Exception as error:  # Validators may raise anything.
+            raise TypeError(f"{schema.name} must also be valid when its personal data is None: {error}") from error
+        return EncodedEvent(schema, full, msgspec.json.encode(data), personal)
 
     def decode(self, name: str, version: int, payload: str) -> Any:
         """Deserialise a stored event, after converting it from `version` to the current schema.
@@ -119,11 +139,14 @@ class EventCodec:
         """
         if name not in self._by_name or version > self._by_name[name][0].version:
             raise LookupError(f"version {version} of event {name} is unknown; a newer release may have written it")
-        schema, codec = self._by_name[name]
-        data = msgspec.json.decode(payload)
+        return self._by_name[name][1].from_json(self.upcast(name, version, payload))
+
+    def upcast(self, name: str, version: int, payload: str) -> Any:
+        """Return the JSON object of a stored event in its current schema version."""
+        schema, data = self._by_name[name][0], msgspec.json.decode(payload)
         for older_version in range(version, schema.version):
             data = schema.upcasters[older_version](data)
-        return codec.from_json(data)
+        return data
 
 
 @dataclass(frozen=True)
@@ -137,7 +160,7 @@ class RecordedEvent:
         type: The event's stored name.
         recorded_at: The time of the transaction that recorded the event.
         traceparent: The W3C trace context in which the event was recorded, or "".
-        json: The payload as it is stored, without upcasting.
+        json: The payload without upcasting. Its personal data is null once it has been erased.
         schema_version: The schema version of `json`.
     """
 

@@ -14,12 +14,12 @@ from sqlalchemy import Text, bindparam, text
 from dockyard.db.batch_sql import integer_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing.position import SELECT_LAST_POSITION, SELECT_WATERMARK
+from dockyard.personal_data import PersonalValue
 
 # Advances each stream from its expected version and inserts its events. A stream at another version gets no events and
 # is omitted from the result. Streams are locked in ID order to prevent deadlocks. An event gets its position while its
 # stream is locked, so positions increase with versions.
-APPEND = text(
-    """
+_APPEND = """
     WITH requested AS (
         SELECT * FROM unnest(:stream_ids, :expected, :counts) AS requested (stream_id, expected, count)
     ), opened AS (
@@ -46,21 +46,31 @@ APPEND = text(
                AS event (stream_id, version, type, schema_version, data, traceparent, recorded_at)
           JOIN winners USING (stream_id)
          ORDER BY stream_id COLLATE "C", version
-        RETURNING stream_id, sequence
-    )
+        RETURNING stream_id, version, sequence
+    ){}
     SELECT stream_id, max(sequence) FROM added GROUP BY stream_id
-    """
-).bindparams(
+"""
+_INSERT_PERSONAL_DATA = """, personal AS (
+        INSERT INTO personal_data (sequence, subject, path, value)
+        SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path)), value
+          FROM jsonb_to_recordset(CAST(:personal AS text)::jsonb)
+               AS new (stream_id text, version int, subject text, path jsonb, value jsonb)
+          JOIN added USING (stream_id, version)
+    )"""
+_APPEND_PARAMS = (
     bindparam("stream_type", type_=Text),
     *text_arrays("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
     *integer_arrays("expected", "counts", "versions", "schema_versions"),
     *timestamp_arrays("recorded_at"),
 )
+APPEND = text(_APPEND.format("")).bindparams(*_APPEND_PARAMS)
+APPEND_WITH_PERSONAL_DATA = text(_APPEND.format(_INSERT_PERSONAL_DATA)).bindparams(*_APPEND_PARAMS)
 
 # The fields of `StoredEvent`.
-_COLUMNS = (
-    "sequence, stream_id, events.version, type, data::text, traceparent, recorded_at, stream_type, schema_version"
-)
+_COLUMNS = """
+    sequence, stream_id, events.version, type, with_personal_data(sequence, data)::text, traceparent, recorded_at,
+    stream_type, schema_version
+"""
 
 # Selects complete streams, oldest event first.
 LOAD = text(
@@ -106,13 +116,17 @@ READ_BETWEEN = text(
 
 
 class NewEvent(msgspec.Struct, frozen=True):
-    """An event to append to the event store, with its type name, JSON payload, time and trace context."""
+    """An event to append to the event store, with its type name, JSON payload, time and trace context.
+
+    `personal` has the values that are stored next to the event, so that they can be erased. They are null in `data`.
+    """
 
     type: str
     data: bytes
     recorded_at: datetime
     traceparent: str = ""
     schema_version: int = 1
+    personal: Sequence[PersonalValue] = ()
 
 
 class AppendRequest(msgspec.Struct, frozen=True):
@@ -198,7 +212,10 @@ class PostgresEventStore:
             "each stream may appear only once per append"
         )
         assert all(append.events for append in appends), "each append request needs at least one event"
-        rows = await self._connection.execute(APPEND, {"stream_type": stream_type, **_append_columns(appends)})
+        statement, params = APPEND, {"stream_type": stream_type, **_append_columns(appends)}
+        if personal := _personal_rows(appends):
+            statement, params["personal"] = APPEND_WITH_PERSONAL_DATA, msgspec.json.encode(personal).decode()
+        rows = await self._connection.execute(statement, params)
         positions = {row[0]: row[1] for row in rows}
         return [_to_append_result(append, positions) for append in appends]
 
@@ -277,6 +294,15 @@ def _event_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
         "traceparents": [event.traceparent for _, _, event in events],
         "recorded_at": [event.recorded_at for _, _, event in events],
     }
+
+
+def _personal_rows(appends: Sequence[AppendRequest]) -> list[dict[str, object]]:
+    return [
+        {"stream_id": append.stream_id, "version": version, **value._asdict()}
+        for append in appends
+        for version, event in enumerate(append.events, start=append.expected_version + 1)
+        for value in event.personal
+    ]
 
 
 def _to_append_result(append: AppendRequest, positions: Mapping[str, int]) -> AppendResult | VersionConflictResult:

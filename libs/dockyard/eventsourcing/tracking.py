@@ -20,6 +20,7 @@ from dockyard.eventsourcing.aggregate import (
     set_recorder,
     take_pending,
 )
+from dockyard.eventsourcing.events import EncodedEvent
 from dockyard.eventsourcing.loading import load_aggregates
 from dockyard.eventsourcing.snapshots import SNAPSHOT_ERRORS
 from dockyard.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, Snapshot
@@ -53,6 +54,7 @@ class _PendingEvents:
     aggregate: Aggregate
     expected_version: int
     events: list[NewEvent] = field(default_factory=list)
+    encoded: list[EncodedEvent] = field(default_factory=list)
     snapshot: Snapshot | None = None
 
 
@@ -121,8 +123,8 @@ async def _replace_damaged(unit: UnitOfWork, damaged: A) -> A:
     if change is not None:
         if aggregate.version != change.expected_version:
             raise _conflict_error(change)
-        for event in change.events:
-            advance(aggregate, definition_of(cls).events.decode(event.type, event.schema_version, event.data.decode()))
+        for schema, payload, *_ in change.encoded:
+            advance(aggregate, definition_of(cls).events.decode(schema.name, schema.version, payload.decode()))
         change.aggregate = aggregate
     copy_recorded_events(damaged, aggregate)
     tracked.aggregates[cls, damaged.id] = aggregate
@@ -154,11 +156,14 @@ def _notify(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
 def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
     """Keep an aggregate's pending events, and a snapshot if one is due, for the unit's next flush."""
     cls, pending = type(aggregate), take_pending(aggregate)
+    if any(event.personal for event in pending) and cls not in tx.unit.context.get(Listeners).on_event:
+        raise TypeError(f"an erasure would not know the events of {cls.__name__}: call `service.repository` for it")
     previous_version = aggregate.version - len(pending)
     changes = _get_tracked(tx.unit).changes.setdefault(cls, {})
     change = changes.setdefault(aggregate.id, _PendingEvents(aggregate, previous_version))
-    for schema, payload in pending:
-        change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version))
+    change.encoded += pending
+    for schema, _, payload, personal in pending:
+        change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version, personal))
     if snapshots := definition_of(cls).snapshots:
         snapshots.check(aggregate)  # At every event, so that a missing annotation shows in the first test.
         if aggregate.version // snapshots.every > previous_version // snapshots.every:

@@ -14,9 +14,10 @@ from dockyard.eventsourcing.loading import load_aggregates
 
 A = TypeVar("A", bound=Aggregate)
 
-# How many changed aggregates a replica remembers. That covers seconds at full load, and a request starts to wait within
-# milliseconds of its write.
+# How many changed aggregates a replica remembers, and for how long. A request starts to wait within milliseconds of its
+# write. An erasure does not change an aggregate's version, so it waits until the remembered states have expired.
 RECENT_AGGREGATES_MAX = 2000
+RECENT_SECONDS = 0.5
 # Limits the final read after a wait. If the database is slower, the caller gets the last known state.
 RELOAD_TIMEOUT_SECONDS = 1.0
 
@@ -28,7 +29,8 @@ class AggregateWatcher(Generic[A]):
         self._database = context.database
         self._cls = cls
         self._get = get
-        self._recent: OrderedDict[str, A] = OrderedDict()
+        self._recent: OrderedDict[str, tuple[A, float]] = OrderedDict()
+        self._clock = context.clock
         self._watcher = Watcher(context, f"aggregate-{definition_of(cls).name}", self._load)
 
     def on_commit(self, aggregates: Sequence[A]) -> None:
@@ -46,7 +48,7 @@ class AggregateWatcher(Generic[A]):
 
     async def wait_for(self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float) -> A:
         """Return an aggregate once it satisfies `until`, or its current state after the timeout."""
-        known = self._recent.get(aggregate_id)
+        known = self._recall(aggregate_id)
         if known is not None and until(known):
             return known
         with self._watcher.subscribe(aggregate_id) as subscription:
@@ -58,7 +60,7 @@ class AggregateWatcher(Generic[A]):
         with suppress(UnavailableError, TimeoutError):
             async with asyncio.timeout(RELOAD_TIMEOUT_SECONDS):
                 return await self._get(aggregate_id)
-        return max(known, self._recent.get(aggregate_id, known), key=lambda aggregate: aggregate.version)
+        return max(known, self._recall(aggregate_id) or known, key=lambda aggregate: aggregate.version)
 
     async def wait_or_raise(self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float) -> A:
         """Read an aggregate, and return it once it satisfies `until`.
@@ -74,10 +76,16 @@ class AggregateWatcher(Generic[A]):
                 return await subscription.wait_until(lambda aggregate: bool(until(aggregate)))
 
     def _remember(self, aggregate: A) -> None:
-        known = self._recent.pop(aggregate.id, aggregate)
-        self._recent[aggregate.id] = known if known.version > aggregate.version else aggregate
-        if len(self._recent) > RECENT_AGGREGATES_MAX:
-            self._recent.popitem(last=False)
+        known = self._recall(aggregate.id)
+        if known is None or known.version <= aggregate.version:
+            self._recent[aggregate.id] = aggregate, self._clock.monotonic() + RECENT_SECONDS
+            self._recent.move_to_end(aggregate.id)
+
+    def _recall(self, aggregate_id: str) -> A | None:
+        recent, now = self._recent, self._clock.monotonic()
+        while recent and (len(recent) > RECENT_AGGREGATES_MAX or next(iter(recent.values()))[1] <= now):
+            recent.popitem(last=False)
+        return recent[aggregate_id][0] if aggregate_id in recent else None
 
     async def _load(self, ids: Sequence[str]) -> Mapping[str, A]:
         async with self._database.read() as connection:

@@ -1,7 +1,7 @@
 """Admin operations on the dead letter queue: list messages, and retry or skip dead letters.
 
-Every action is recorded with its operator, its justification and the description of the message. The payload is left
-out, because the log is never purged and a payload may hold a secret. See docs/patterns.md.
+Every action is recorded with its operator, its justification and the description of the message. The payload and the
+error are left out, because the log is never purged and they may hold secrets or personal data. See docs/patterns.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -54,7 +54,7 @@ SELECT_PAGE = text(
 # Only the first message of a subject can be a dead letter. Later messages stay queued behind it, in order.
 _RECORD_ACTION = """
     INSERT INTO message_actions (action_type, operator, justification, evidence, message, data)
-    SELECT :action_type, :operator, :justification, :evidence, message - 'data', '' FROM acted
+    SELECT :action_type, :operator, :justification, :evidence, message - 'data' - 'error', '' FROM acted
     RETURNING action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
               message->>'type', operator, justification, evidence, at
 """

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any, Generic, TypeVar, overload
 
 from dockyard.payloads import Codec
+from dockyard.personal_data import refuse_personal_data
 
 RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
@@ -41,7 +42,8 @@ class Action(Generic[RequestT, ResultT]):
 
     Raises:
         ValueError: If a name is not 1 to 64 letters, digits, hyphens and underscores.
-        TypeError: If a type is not supported, or has a field whose values would not arrive unchanged.
+        TypeError: If a type is not supported, or has a field whose values would not arrive unchanged, or
+            if the result has a field that is marked as personal data.
     """
 
     @overload
@@ -76,6 +78,7 @@ class Action(Generic[RequestT, ResultT]):
         self.resource = _validate_name("resource", resource or name)
         self.request_codec: Codec[RequestT] = Codec(request)
         self.result_codec: Codec[ResultT] = Codec(result)
+        refuse_personal_data(self.result_codec.type, f"the result of {name}")
         self._describe = describe
 
     def describe_result(self, result: ResultT) -> str:

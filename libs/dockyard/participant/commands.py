@@ -39,6 +39,7 @@ from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.participant.retention import KeepKeys, KeyPurge, start_key_purge
 from dockyard.payloads import Codec, codec_for
+from dockyard.personal_data import refuse_personal_data
 from dockyard.runtime.caller import ClientKey
 from dockyard.runtime.request_context import callers_key, report_command
 from dockyard.timers.runner import TimerRunner
@@ -173,6 +174,11 @@ class CommandHandler(Generic[RequestT, ResultT]):
     def result_type(self) -> Any:
         """The type of the result that is stored for retries."""
         return self._result_codec.type
+
+    @property
+    def request_type(self) -> Any:
+        """The annotation of the handler's request."""
+        return self._request_type
 
     @property
     def request_codec(self) -> Codec[RequestT]:
@@ -333,4 +339,5 @@ def _result_codec(handler: Callable[..., Any]) -> Codec[Any]:
             f"{name_of(handler)} needs a return annotation, by which its result is stored for retries:"
             " None, or one Pydantic model, dataclass or protobuf message"
         )
+    refuse_personal_data(result_type, f"the result of {name_of(handler)}")
     return codec_for(result_type)

@@ -1,7 +1,6 @@
 """The public API that declares a saga."""
 
 import copy
-import dataclasses
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,16 +10,13 @@ from functools import partial
 from types import NoneType
 from typing import Any, Generic, Self, TypeVar, get_type_hints, overload
 
-import msgspec
-import pydantic
-from google.protobuf.message import Message
-
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import WAIT_MAX, check_timedelta
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import check_handler, check_plain_function, name_of
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec
+from dockyard.personal_data import refuse_personal_data, stored_keys
 from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, check_waits, compile_saga
 from dockyard.saga.definition import (
     DURATION_SECONDS_MAX,
@@ -162,7 +158,8 @@ class Saga(Generic[InputT]):
         version: An instance always runs on the version that it started with. To change the steps or their names,
             declare a new version, and keep passing the old one to the coordinator until its instances have ended.
             Otherwise the service refuses to start.
-        sensitive: The top-level fields of the input that are erased from the database when the saga ends.
+        sensitive: The top-level fields of the input that are erased from the database when the saga ends. Those
+            with personal data (see `dockyard.erasure`) need not be listed.
         retry: The default retry policy before the pivot: 14 attempts, up to 2 seconds apart.
         completion_retry: The default retry policy of the pivot and later steps, and the policy of compensations: 60
             attempts, up to 2 seconds apart. Attempts during a participant's outage are not counted.
@@ -196,7 +193,7 @@ class Saga(Generic[InputT]):
             Codec(input), tuple(sensitive), first_step, retry, completion_retry, group_commit
         )
         self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, concurrency_max, outage_wait_seconds)
-        fields = _stored_field_names(input)
+        fields = list(stored_keys(input).values())
         if unknown := [field for field in sensitive if field not in fields]:
             raise self._error(f"the sensitive field {unknown[0]!r} is not one of {', '.join(fields)}")
 
@@ -229,7 +226,7 @@ class Saga(Generic[InputT]):
         participant's timeout it compensates, with the code `wait-timed-out`. At or after the pivot it is parked then.
 
         Args:
-            action: The action's contract. The participant's address must be in the settings' `peers`.
+            action: The action's contract. The participant is this service, or one in the settings' `peers`.
             request: A plain function `(run)` that builds the request. It runs for every attempt, and the first request
                 that the participant applies is the one that counts. If it returns another type or a value that cannot
                 be sent, or raises anything but `RejectedError`, the step is rejected with the code `request-failed`.
@@ -319,6 +316,7 @@ class Saga(Generic[InputT]):
             when: The step's condition. See `step`.
         """
         codec, kind = Codec(signal), self._next_kind(pivot=False)
+        refuse_personal_data(signal, f"the signal of {name}")
         if default is None and kind is StepKind.RETRIABLE:
             raise self._error(f"the wait {name} is after the pivot, so its timeout cannot compensate: pass a `default`")
         call = WaitCall(timeout, has_signal=True, default=None if default is None else codec.to_json(default))
@@ -693,17 +691,7 @@ def _result_codec_of(function: Callable[..., Any]) -> Codec[Any]:
             f"{name_of(function)} must return None, a Pydantic model, a dataclass or a protobuf message"
         )
     try:
+        refuse_personal_data(result_type or NoneType, "it")
         return Codec(result_type)
     except TypeError as error:
         raise InvalidSagaDefinitionError(f"the result of {name_of(function)}: {error}") from error
-
-
-def _stored_field_names(input_type: type[Any]) -> list[str]:
-    """Return the keys that a value of this type has in the saga log."""
-    if issubclass(input_type, Message):
-        return list(input_type.DESCRIPTOR.fields_by_name)
-    if issubclass(input_type, pydantic.BaseModel):
-        return [field.serialization_alias or name for name, field in input_type.model_fields.items()]
-    if issubclass(input_type, msgspec.Struct):
-        return [field.encode_name for field in msgspec.structs.fields(input_type)]
-    return [field.name for field in dataclasses.fields(input_type)]

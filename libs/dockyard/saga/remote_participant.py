@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
     WAIT_MAX,
@@ -30,7 +31,8 @@ from dockyard.execution.results import unreadable_result_error
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import OPERATIONS_TO_PROTO
-from dockyard.participant.grpc_commands import MODES_FROM_PROTO
+from dockyard.participant.grpc_commands import MODES_FROM_PROTO, ActionDispatcher, execute_command
+from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.payloads import check_size
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.deadline import Deadline
@@ -280,7 +282,7 @@ def _to_pending_result(result: "asyncio.Future[participant_pb2.Result]") -> Batc
     outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
 
     def on_done(_: object) -> None:
-        error = result.exception()
+        error = InDoubtError("the service is stopping") if result.cancelled() else result.exception()
         assert error is None or isinstance(error, DockyardError), "the stream multiplexer raises only DockyardError"
         outcome.set_result(error or _parse_result(result.result()))
 
@@ -337,6 +339,31 @@ def create_remote_participant(
     """Create the client through which sagas send commands to a remote service, in batches over gRPC streams."""
     send = _CommandStreams(peer, clock).send
     return RemoteParticipant(peer.policy, coordinator, send, clock, calls_in_flight_max, breakpoint_seconds)
+
+
+def open_participant(context: ServiceContext, name: str) -> RemoteParticipant:
+    """Create a coordinator's client for a participant. The coordinator's own actions run in its process."""
+    limits = context.settings.participant_batches_in_flight_max, context.settings.breakpoint_seconds
+    if name != context.name:
+        return create_remote_participant(context.grpc_client(name), context.name, context.clock, *limits)
+    policy = context.safeguards.call_policy(name, context.clock)
+    return RemoteParticipant(policy, name, _OwnActions(context).send, context.clock, *limits)
+
+
+class _OwnActions:
+    """The coordinator's own participant. As at a remote one, a command goes on when its saga stops waiting for it."""
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._execute = ActionDispatcher(context.get(ParticipantRuntime)).execute
+        self._running: set[asyncio.Task[participant_pb2.Result]] = set()
+
+    async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:
+        loop = asyncio.get_running_loop()
+        tasks = [loop.create_task(execute_command(command, self._execute)) for command in commands]
+        for task in tasks:
+            self._running.add(task)
+            task.add_done_callback(self._running.discard)
+        return tasks
 
 
 class _CommandStreams:

@@ -22,6 +22,7 @@ from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
+from dockyard.personal_data import marked_keys
 from dockyard.saga import decisions, waits
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import EXTERNAL, LOCAL, WAIT, Decision, WaitCall
@@ -30,8 +31,8 @@ from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
 from dockyard.saga.log import ENDED, PARKED, RUNNING, WAITING, SagaInstance, StoredSaga
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
-from dockyard.saga.remote_participant import create_remote_participant
 from dockyard.saga.resumption import resume_periodically
+from dockyard.saga.remote_participant import open_participant
 from dockyard.saga.retention import saga_purge
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.state_machine import COMPENSATED, SagaState, fold
@@ -108,17 +109,8 @@ class CoordinatorRuntime:
         self.log = PostgresSagaLog(context.reserved_database, declared.runnable_keys)
         self._cohorts: set[CohortScheduler] = set()
         settings = context.settings
-        self.participants = {
-            name: create_remote_participant(
-                context.grpc_client(name),
-                context.name,
-                context.clock,
-                settings.participant_batches_in_flight_max,
-                settings.breakpoint_seconds,
-            )
-            for name in participants_of(*sagas.values())
-        }
-        clients = [context.grpc_client(name) for name in self.participants]
+        self.participants = {name: open_participant(context, name) for name in participants_of(*sagas.values())}
+        clients = [context.grpc_client(name) for name in self.participants if name != context.name]
         self.isolation = IsolationDetector(clients, context.membership, context.cluster_database, context.clock)
         self._undecodable_definitions: set[tuple[str, int]] = set()
         local_steps = LocalStepRunner(context)
@@ -209,7 +201,7 @@ class CoordinatorRuntime:
             tx.now,
             get_current(),
             self.context.membership.token,
-            saga.declaration.sensitive,
+            (*saga.declaration.sensitive, *marked_keys(saga.declaration.input_codec.type)),
             self.declared.hashes[saga.plan.name, saga.plan.version],
         )
         _check_storable(instance.input, f"the input of saga {instance.saga}")

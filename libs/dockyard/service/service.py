@@ -22,16 +22,18 @@ from dockyard.choreography.runner import RuleRunner
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.db.roles import warn_about_excess_privileges
+from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
+from dockyard.erasure.eraser import ATTEMPT_TIMEOUT_SECONDS, Eraser, ErasureFunction, StoredTypes, erasure_failpoints
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.history_api import history_router
 from dockyard.eventsourcing.projection import Applier, Projection, for_each_batch, for_each_event
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
 from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.repository import Repository
 from dockyard.execution.executor import HandlerOptions
-from dockyard.execution.signatures import name_of
+from dockyard.execution.signatures import check_handler, name_of
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
@@ -51,6 +53,7 @@ from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import CommandHandler, is_request_recorded
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
 from dockyard.participant.external.resolution import resolution_router
+from dockyard.participant.external.functions import ExternalCall
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router
@@ -160,6 +163,7 @@ class Service(Generic[S]):
         self._repositories: dict[type[Aggregate], Repository[Any]] = {}
         self._actions: dict[str, RegisteredAction[Any, Any]] = {}
         self._handler_names: set[str] = set()
+        self._erasure_function: ErasureFunction | None = None
         self._commands: list[CommandHandler[Any, Any]] = []
         self._sagas: list[CompiledSaga] = []
         self._context: ServiceContext | None = None
@@ -287,6 +291,45 @@ class Service(Generic[S]):
         return lambda function: self.add_action(
             ExternalActionHandler(lambda: self.context, action, function, labels, timeout_seconds, options)
         )
+
+    def erasure(self) -> Callable[[ErasureFunction], ErasureFunction]:
+        """Implement `erase_action` in this service, which erases one person's marked fields. See `dockyard.erasure`.
+
+        The result is a decorator for `async def erase(tx, request)`, which overwrites the copies in the service's own
+        tables and read models. It runs at least once, when the events already read as erased. If it raises, the erasure
+        is retried. A service without such copies needs only the call.
+        """
+
+        async def erase_personal_data(call: ExternalCall, request: ErasureRequest) -> ErasureResult:
+            return await Eraser(self.context, self._list_stored_types(), self._erasure_function).erase(request)
+
+        def register(function: ErasureFunction) -> ErasureFunction:
+            check_handler(function, "tx", "request")
+            self._erasure_function = function
+            return function
+
+        self.external_action(erase_action(self.name), timeout_seconds=ATTEMPT_TIMEOUT_SECONDS)(erase_personal_data)
+        declare_failpoints(*erasure_failpoints(self.name))
+        return register
+
+    def _list_stored_types(self) -> StoredTypes:
+        topics = (*self.published_topics, *self.subscribed_events)
+        external = [registered.action for registered in self._actions.values() if registered.is_external]
+        return StoredTypes(
+            aggregates={definition_of(cls).name: cls for cls in self._repositories},
+            messages={topic.codec(event).name: event for topic in topics for event in topic.events},
+            timers={item.name: item.request_type for item in self._commands if isinstance(item.request_type, type)},
+            sagas={f"{saga.plan.name} {saga.plan.version}": saga.declaration.input_codec.type for saga in self._sagas},
+            external_calls={action.name: action.request_codec.type for action in external},
+        )
+
+    def _require_erasure(self) -> None:
+        marked = self._list_stored_types().find_marked()
+        if marked and erase_action(self.name).name not in self._actions:
+            raise StartupError(
+                f"{self.name} can store the personal data in {marked[0].__name__}, but could not erase it:"
+                " call `service.erasure()`, and add `erase_action` for this service to the saga that erases"
+            )
 
     def add_action(self, registered: ActionT) -> ActionT:
         """Register an implementation of an action. `action` and its variants call this."""
@@ -702,6 +745,7 @@ class Service(Generic[S]):
             raise RuntimeError(f"the service {self.name} is already running in this process")
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
+                self._require_erasure()
                 require_migrations(self.name, self.migrations)
                 await check_schema(self.context.database, self.migrations, self.name)
                 for resource in self._resources:

@@ -5,7 +5,36 @@ from alembic import op
 revision = "v6"
 down_revision = "v5"
 
-PERSONAL_DATA: tuple[str, ...] = ()
+PERSONAL_DATA = (
+    # The values of the marked fields of events. `value` is NULL once it has been erased.
+    """
+    CREATE TABLE personal_data (
+        sequence bigint NOT NULL,
+        subject text COLLATE "C" NOT NULL,
+        path text[] COLLATE "C" NOT NULL,
+        value jsonb,
+        PRIMARY KEY (sequence, subject, path)
+    )
+    """,
+    "CREATE INDEX personal_data_by_subject ON personal_data (subject)",
+    # A row can fill a null or hide a value, but not replace one. As a function, this adds no planning to a statement.
+    """
+    CREATE FUNCTION with_personal_data(event bigint, data jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+    DECLARE
+        field record;
+    BEGIN
+        FOR field IN SELECT path, value FROM personal_data WHERE sequence = event LOOP
+            IF field.value IS NULL OR data #> field.path = 'null' THEN
+                data := jsonb_set(data, field.path, coalesce(field.value, 'null'), false);
+            END IF;
+        END LOOP;
+        RETURN data;
+    END $$
+    """,
+    # See `dockyard.erasure.older_data`.
+    'CREATE TABLE personal_data_searches (marks text COLLATE "C" PRIMARY KEY, reached text COLLATE "C" NOT NULL)',
+)
 
 PARKED_CALLS = (
     # A call gets its id at its first failure, from the sequence of dead letters. `open_attempts` have begun and not

@@ -24,6 +24,7 @@ from dockyard.errors import (
 )
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
 from dockyard.participant.audit_trail import AuditTrail, trail_from_proto
+from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.runtime.request_context import callers_key
 from dockyard.saga import decisions
 from dockyard.saga.admin import rules, signals
@@ -399,9 +400,11 @@ class TransactionAdmin:
         request = participant_pb2.GetTrailRequest(transaction_id=transaction_id)
 
         async def fetch(participant: str) -> AuditTrail | DockyardError:
-            client = self._context.grpc_client(participant)
-            stub = client.stub(participant_pb2_grpc.ParticipantServiceStub)
             try:
+                if participant == self._context.name:
+                    return await self._context.get(ParticipantRuntime).get_trail(transaction_id)
+                client = self._context.grpc_client(participant)
+                stub = client.stub(participant_pb2_grpc.ParticipantServiceStub)
                 response = await client.read(stub.GetTrail, request, timeout_seconds)
             except DockyardError as error:
                 return error

@@ -1,0 +1,206 @@
+"""One service's part of an erasure. It keeps no state of its own: after a crash or a wait, it starts again."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial
+
+from sqlalchemy import text
+
+from dockyard.core.context import ServiceContext
+from dockyard.db.connection import Connection
+from dockyard.erasure import older_data, work_tables
+from dockyard.erasure.contract import ErasureRequest, ErasureResult
+from dockyard.errors import PendingError, RejectedError, UnavailableError
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of
+from dockyard.eventsourcing.loading import restore
+from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
+from dockyard.eventsourcing.store import PostgresEventStore
+from dockyard.eventsourcing.watching import RECENT_SECONDS
+from dockyard.execution.signatures import name_of
+from dockyard.execution.watchdog import HandlerCall, run_handler
+from dockyard.personal_data import marked_fields, marked_keys
+from dockyard.runtime.failpoints import failpoint
+from dockyard.telemetry.logs import get_logger
+from dockyard.transaction import Transaction
+
+ErasureFunction = Callable[[Transaction, ErasureRequest], Awaitable[None]]
+
+PENDING_TIMEOUT = timedelta(days=30)
+# The deadline of one attempt, and the part of it that the search for older data and the wait for transactions may take.
+ATTEMPT_TIMEOUT_SECONDS, SEARCH_SECONDS_MAX, TRANSACTION_WAIT_SECONDS_MAX = 60.0, 2.0, 2.0
+POLL_INTERVAL_SECONDS = 0.05
+STREAMS_PER_PAGE = 200
+
+log = get_logger(__name__)
+
+# The aggregates that have events with the subject's data, erased or not.
+_STREAMS = "SELECT stream_id, stream_type FROM personal_data JOIN events USING (sequence) WHERE subject = :subject"
+HAS_EVENTS = text(f"SELECT EXISTS ({_STREAMS})")
+HAS_VALUES = text(f"SELECT EXISTS ({_STREAMS} AND value IS NOT NULL)")
+ERASE_VALUES = text(
+    f"""
+    WITH page AS ({_STREAMS} AND value IS NOT NULL LIMIT :limit), erased AS (
+        UPDATE personal_data SET value = NULL FROM events JOIN page USING (stream_id, stream_type)
+         WHERE subject = :subject AND personal_data.sequence = events.sequence
+    )
+    SELECT stream_type, array_agg(DISTINCT stream_id) FROM page GROUP BY stream_type
+    """  # noqa: S608  (a constant)
+)
+DELETE_SNAPSHOTS = text(f"DELETE FROM snapshots WHERE (stream_id, stream_type) IN ({_STREAMS})")  # noqa: S608
+COUNT_PLAIN_EVENTS = text(
+    """
+    SELECT count(DISTINCT sequence) FROM personal_data JOIN events USING (sequence)
+     WHERE subject = :subject AND data #> path <> 'null'
+    """
+)
+SELECT_TIME = text("SELECT clock_timestamp()")
+HAS_OLDER_TRANSACTION = text(
+    """
+    SELECT EXISTS (SELECT FROM pg_stat_activity
+                    WHERE datname = current_database() AND usename = current_user AND xact_start < :time)
+        OR EXISTS (SELECT FROM pg_prepared_xacts WHERE database = current_database() AND prepared < :time)
+    """
+)
+SELECT_REBUILD = text(
+    "SELECT substr(nspname, length(:prefix) + 1) FROM pg_namespace WHERE starts_with(nspname, :prefix) LIMIT 1"
+)
+
+
+def erasure_failpoints(service: str) -> tuple[str, str]:
+    """Return the names of the failpoints after a service has erased its events' data, and after its own function."""
+    return f"{service}.erasure.after-events", f"{service}.erasure.after-function"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredTypes:
+    """The types of the payloads that a service stores, each by the name under which it is stored."""
+
+    aggregates: Mapping[str, type[Aggregate]]
+    messages: Mapping[str, type]
+    timers: Mapping[str, type]
+    sagas: Mapping[str, type]
+    external_calls: Mapping[str, type]
+
+    def find_marked(self) -> list[type]:
+        """Return the types that have personal data."""
+        events = [event for cls in self.aggregates.values() for event in definition_of(cls).events.classes]
+        others = [
+            cls for types in (self.messages, self.timers, self.sagas, self.external_calls) for cls in types.values()
+        ]
+        return [cls for cls in (*events, *others) if marked_fields(cls)]
+
+
+class Eraser:
+    """The implementation of `erase_action` in one run of a service. `function` overwrites the service's own copies."""
+
+    def __init__(self, context: ServiceContext, types: StoredTypes, function: ErasureFunction | None) -> None:
+        self._context = context
+        self._database = context.database
+        self._types = types
+        self._function = function
+
+    async def erase(self, request: ErasureRequest) -> ErasureResult:
+        """Erase a subject's data. Raises `PendingError` while something that has a copy is unfinished."""
+        if not request.subject or "\0" in request.subject:
+            raise RejectedError("the subject of an erasure must be text without NUL", code="invalid-request")
+        subject = {"subject": request.subject}
+        after_events, after_function = erasure_failpoints(self._context.name)
+        await self._search_older_data()
+        await self._erase_unfinished_work(request.subject)
+        while await self._erase_values(request.subject):
+            pass
+        failpoint(after_events)
+        await self._wait_for_readers(request.subject)
+        async with self._context.unit() as unit:
+            await self._erase_copies(Transaction(unit, request.subject), request)
+            plain_events = await unit.connection.scalar(COUNT_PLAIN_EVENTS, subject)
+        failpoint(after_function)
+        # A handler that had read the data may have passed it on meanwhile.
+        await self._erase_unfinished_work(request.subject)
+        return ErasureResult(plain_events)
+
+    async def _search_older_data(self) -> None:
+        events = {name: definition_of(cls).events for name, cls in self._types.aggregates.items()}
+        sagas = {name: marked_keys(cls) for name, cls in _marked(self._types.sagas).items()}
+        deadline = self._context.clock.monotonic() + SEARCH_SECONDS_MAX
+        for search in (
+            partial(older_data.search_events, aggregates=events),
+            partial(older_data.search_sagas, fields=sagas),
+        ):
+            has_more = True
+            while has_more:
+                async with self._database.transaction() as connection:
+                    has_more = await search(connection)
+                if has_more and self._context.clock.monotonic() > deadline:
+                    raise _waiting_for("the search of older records to end", retry_after_seconds=1)
+
+    async def _erase_unfinished_work(self, subject: str) -> None:
+        """Go through the tables in the order in which a payload can move from one to the next."""
+        messages, timers = _marked(self._types.messages), _marked(self._types.timers)
+        for table, types in (
+            (work_tables.DEFERRED_MESSAGES, messages),
+            (work_tables.TIMERS, timers),
+            (work_tables.MESSAGE_ACTIONS, messages | timers),
+            (work_tables.SAGAS, _marked(self._types.sagas)),
+            (work_tables.EXTERNAL_CALLS, _marked(self._types.external_calls)),
+            (work_tables.DEFERRED_EVENTS, messages),
+            (work_tables.OUTBOX, messages),
+        ):
+            if unfinished := await work_tables.erase_or_find(self._database, table, types, subject):
+                raise _waiting_for(unfinished)
+
+    async def _erase_values(self, subject: str) -> bool:
+        """Erase the values in some aggregates' events, and return False if there were none."""
+        async with self._database.transaction() as connection:
+            erased = list(await connection.execute(ERASE_VALUES, {"subject": subject, "limit": STREAMS_PER_PAGE}))
+            for name, ids in erased:
+                if name in self._types.aggregates:
+                    await _check_readable(connection, self._types.aggregates[name], ids)
+        return bool(erased)
+
+    async def _wait_for_readers(self, subject: str) -> None:
+        """Wait until no transaction or cache can have a value that it read before the erasure."""
+        clock = self._context.clock
+        deadline = clock.monotonic() + TRANSACTION_WAIT_SECONDS_MAX
+        async with self._database.read() as connection:
+            if not await connection.scalar(HAS_EVENTS, {"subject": subject}):
+                return
+            erased = {"time": await connection.scalar(SELECT_TIME)}
+            while await connection.scalar(HAS_OLDER_TRANSACTION, erased):
+                if clock.monotonic() > deadline:
+                    raise _waiting_for("a long database transaction to end")
+                await clock.sleep(POLL_INTERVAL_SECONDS)
+        await clock.sleep(2 * RECENT_SECONDS)
+
+    async def _erase_copies(self, tx: Transaction, request: ErasureRequest) -> None:
+        connection, subject = tx.connection, {"subject": request.subject}
+        if await connection.scalar(HAS_VALUES, subject):
+            raise _waiting_for("the subject's records to stop changing")
+        if projection := await connection.scalar(SELECT_REBUILD, {"prefix": SCHEMA_PREFIX}):
+            raise _waiting_for(f"the rebuild of {projection} to end; if it has stopped, start it again")
+        await connection.execute(DELETE_SNAPSHOTS, subject)
+        if self._function is not None:
+            call = HandlerCall(name_of(self._function), partial(self._function, tx, request), None)
+            await run_handler(self._context.settings, connection, call)
+
+
+async def _check_readable(connection: Connection, cls: type[Aggregate], ids: list[str]) -> None:
+    """Raise if the erased events cannot be replayed. The rollback then keeps the aggregate readable."""
+    for events in (await PostgresEventStore(connection).load(definition_of(cls).name, ids)).values():
+        try:
+            restore(cls, events)
+        except UnavailableError as error:
+            cause = type(error.__cause__).__name__
+            raise _waiting_for(f"a release in which {cls.__name__} accepts None for erased fields ({cause})") from error
+
+
+def _marked(types: Mapping[str, type]) -> dict[str, type]:
+    return {name: cls for name, cls in types.items() if marked_fields(cls)}
+
+
+def _waiting_for(what: str, retry_after_seconds: float | None = None) -> PendingError:
+    log.info("erasure is waiting", extra={"waits_for": what})
+    return PendingError(
+        f"the erasure waits for {what}", timeout=PENDING_TIMEOUT, retry_after_seconds=retry_after_seconds
+    )

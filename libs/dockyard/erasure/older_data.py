@@ -1,0 +1,120 @@
+"""The search for personal data that was stored before its field was marked.
+
+Each search remembers how far it has come, under a digest of the marks. It therefore reads a row only once, and starts
+again when a release adds a mark. A call searches one page, and returns False if that was the last one.
+"""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+import msgspec
+from sqlalchemy import text
+
+from dockyard.db.batch_sql import bigint_arrays, text_arrays
+from dockyard.db.connection import Connection
+from dockyard.eventsourcing.events import EventCodec
+from dockyard.eventsourcing.position import SELECT_WATERMARK
+from dockyard.personal_data import PersonalValue, find_values, marked_fields
+
+EVENTS_PER_PAGE, SAGAS_PER_PAGE = 1000, 5000
+
+LOCK_PROGRESS = text(
+    """
+    INSERT INTO personal_data_searches AS searches (marks, reached) VALUES (:marks, '')
+    ON CONFLICT (marks) DO UPDATE SET reached = searches.reached RETURNING reached
+    """
+)
+SAVE_PROGRESS = text("UPDATE personal_data_searches SET reached = :reached WHERE marks = :marks")
+SELECT_EVENTS = text(
+    """
+    SELECT sequence, stream_type, stream_id, type, schema_version, data::text FROM events
+     WHERE sequence > :after AND sequence <= :last AND stream_type || ' ' || type = ANY(:types)
+    """
+).bindparams(*text_arrays("types"))
+INSERT_VALUES = text(
+    """
+    INSERT INTO personal_data (sequence, subject, path, value)
+    SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path::jsonb)), value::jsonb
+      FROM unnest(:sequences, :subjects, :paths, :values) AS found (sequence, subject, path, value)
+    ON CONFLICT DO NOTHING
+    """
+).bindparams(*bigint_arrays("sequences"), *text_arrays("subjects", "paths", "values"))
+# Does what the end of a saga would have done, had it started with these sensitive fields. `:fields` has them by type.
+UPDATE_SAGAS = text(
+    """
+    WITH page AS (
+        SELECT saga_id, ARRAY(SELECT jsonb_array_elements_text(marks -> (saga || ' ' || version))) COLLATE "C" AS fields
+          FROM sagas, CAST(CAST(:fields AS text) AS jsonb) AS marks
+         WHERE saga_id > :after ORDER BY saga_id LIMIT :limit
+    ), updated AS (
+        UPDATE sagas SET sensitive = sensitive || fields,
+                         input = CASE status WHEN 'ended' THEN input - fields ELSE input END
+          FROM page WHERE sagas.saga_id = page.saga_id AND NOT sensitive @> fields
+        RETURNING sagas.saga_id, status
+    ), items AS (
+        UPDATE saga_log SET entry = entry - 'requests'
+         WHERE saga_id IN (SELECT saga_id FROM updated WHERE status = 'ended') AND entry->>'type' = 'ItemsDecided'
+    )
+    SELECT max(saga_id), count(*) FROM page
+    """
+)
+
+
+async def search_events(connection: Connection, aggregates: Mapping[str, EventCodec]) -> bool:
+    """Give each plain value in an event a row in `personal_data`, through which it can be read as erased."""
+    marks = {
+        f"{aggregate} {name}": marked_fields(codec.get_class(name))
+        for aggregate, codec in aggregates.items()
+        for name in codec.versions
+        if marked_fields(codec.get_class(name))
+    }
+    if not marks:
+        return False
+    progress = {"marks": _digest("events", marks)}
+    after = int(await connection.scalar(LOCK_PROGRESS, progress) or 0)
+    settled, _ = (await connection.execute(SELECT_WATERMARK)).one()
+    last = max(after, min(after + EVENTS_PER_PAGE, settled))
+    events = await connection.execute(SELECT_EVENTS, {"after": after, "last": last, "types": list(marks)})
+    found = [
+        (sequence, value)
+        for sequence, aggregate, *event in events
+        for value in _find_plain_values(aggregates[aggregate], *event)
+        if value.subject
+    ]
+    columns = {
+        "sequences": [sequence for sequence, _ in found],
+        "subjects": [value.subject for _, value in found],
+        "paths": [msgspec.json.encode(value.path).decode() for _, value in found],
+        "values": [msgspec.json.encode(value.value).decode() for _, value in found],
+    }
+    await connection.execute(INSERT_VALUES, columns)
+    await connection.execute(SAVE_PROGRESS, progress | {"reached": str(last)})
+    return last < settled
+
+
+def _find_plain_values(codec: EventCodec, stream_id: str, name: str, version: int, data: str) -> list[PersonalValue]:
+    """Find an event's values. One that an upcaster moves has no known place, so it gets an empty path."""
+    found = find_values(codec.get_class(name), msgspec.json.decode(data), stream_id)
+    moved = set()
+    with suppress(Exception):  # An upcaster may raise anything, and then no handler can read the event either.
+        moved = {
+            value.subject for value in find_values(codec.get_class(name), codec.upcast(name, version, data), stream_id)
+        }
+    return found + [PersonalValue(subject, (), None) for subject in moved - {value.subject for value in found}]
+
+
+async def search_sagas(connection: Connection, fields: Mapping[str, Sequence[str]]) -> bool:
+    """Remove the marked fields from the inputs of ended sagas, and have the other sagas remove them when they end."""
+    if not fields:
+        return False
+    progress = {"marks": _digest("sagas", fields)}
+    after = await connection.scalar(LOCK_PROGRESS, progress)
+    values = {"fields": msgspec.json.encode(fields).decode(), "after": after, "limit": SAGAS_PER_PAGE}
+    last, count = (await connection.execute(UPDATE_SAGAS, values)).one()
+    await connection.execute(SAVE_PROGRESS, progress | {"reached": last or after})
+    return bool(count == SAGAS_PER_PAGE)
+
+
+def _digest(table: str, marks: Mapping[str, object]) -> str:
+    return f"{table} {hashlib.sha256(msgspec.json.encode(marks, order='sorted')).hexdigest()[:16]}"

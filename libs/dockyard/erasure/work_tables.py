@@ -1,0 +1,146 @@
+"""Personal data in the tables of unfinished work: sagas, calls, timers and messages.
+
+These tables are small, and an erasure is rare. It therefore searches them, and writing to them costs nothing extra.
+"""
+
+import re
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+from google.protobuf.message import Message
+from sqlalchemy import LargeBinary, bindparam, text
+
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.database import Database
+from dockyard.errors import InvalidRequestError
+from dockyard.payloads import codec_for
+from dockyard.personal_data import clear_values, find_values
+
+PAGE_SIZE = 200
+
+
+@dataclass(frozen=True, slots=True)
+class WorkTable:
+    """A table whose rows have a payload.
+
+    Attributes:
+        rows: A query with the columns `id`, `type`, `key` (the default subject) and `data`.
+        waits_for: Describes a row whose payload must not change, so that the erasure waits for it.
+        overwrite: The statement that replaces the payload of the row `:id`, if the erasure need not wait.
+        is_json: True if even a protobuf message is stored as JSON.
+    """
+
+    rows: str
+    waits_for: str = ""
+    overwrite: str = ""
+    is_json: bool = False
+
+
+# The text of an error may quote the payload.
+DEFERRED_MESSAGES = WorkTable(
+    "SELECT message_id AS id, type, subject AS key, data FROM deferred_messages",
+    overwrite="UPDATE deferred_messages SET data = :data, error = 'personal data was erased' WHERE message_id = :id",
+)
+TIMERS = WorkTable(
+    "SELECT timer_id AS id, command AS type, key, data FROM durable_timers",
+    overwrite="""
+        UPDATE durable_timers SET data = :data, error = CASE error WHEN '' THEN '' ELSE 'personal data was erased' END
+         WHERE timer_id = :id
+    """,
+)
+MESSAGE_ACTIONS = WorkTable(
+    "SELECT action_id AS id, message->>'type' AS type, message->>'subject' AS key, data FROM message_actions",
+    overwrite="UPDATE message_actions SET data = :data WHERE action_id = :id",
+)
+# A repeated command or call must be the same as the first.
+SAGAS = WorkTable(
+    """
+    SELECT saga_id AS id, saga || ' ' || version AS type, split_part(saga_id, '/', 1) AS key,
+           convert_to(input::text, 'UTF8') AS data
+      FROM sagas WHERE status IN ('running', 'compensating') OR status = 'waiting' OR status = 'parked'
+    """,
+    waits_for="the saga {key} to end",
+    is_json=True,
+)
+EXTERNAL_CALLS = WorkTable(
+    """
+    SELECT concat_ws(' ', transaction_id, step, operation) AS id, action AS type, transaction_id AS key,
+           argument AS data
+      FROM external_calls
+    """,
+    waits_for="a call of {key} to an outside system",
+)
+DEFERRED_EVENTS = WorkTable(
+    """
+    SELECT concat_ws(' ', transaction_id, step, operation) AS id, split_part(cause, ':', 2) AS type,
+           transaction_id AS key, data
+      FROM deferred_events
+    """,
+    waits_for="a call of {key} to an outside system",
+)
+# The relay deletes a row only after it has removed the entry from Redis.
+OUTBOX = WorkTable(
+    "SELECT sequence AS id, type, subject AS key, data FROM outbox",
+    waits_for="all subscribers to read the messages of {key}",
+)
+
+
+async def erase_or_find(database: Database, table: WorkTable, types: Mapping[str, type], subject: str) -> str:
+    """Erase a subject's fields from a table's payloads, or return what the erasure must wait for, if anything.
+
+    `types` has the payload types with marked fields, by the name in the rows.
+    """
+    async for row in _find_candidates(database, table, types, subject):
+        if _erase(types[row.type], row.data, row.key, subject, is_json=table.is_json) is not None:
+            if table.waits_for:
+                return table.waits_for.format(key=row.key)
+            await _overwrite(database, table, row.id, types[row.type], subject)
+    return ""
+
+
+async def _find_candidates(
+    database: Database, table: WorkTable, types: Mapping[str, type], subject: str
+) -> AsyncIterator[Any]:
+    """Yield the rows that mention a subject. Its longest part that JSON does not escape occurs in any encoding."""
+    needle = max(re.split(r'["\\\x00-\x1f\x7f]', subject), key=len).encode()
+    values: dict[str, Any] = {"types": list(types), "subject": subject, "needle": needle}
+    while types:
+        query = f"""
+            SELECT * FROM ({table.rows}) AS work
+             WHERE type = ANY(:types) AND (key = :subject OR position(:needle IN data) > 0)
+                   {"AND id > :after" if "after" in values else ""}
+             ORDER BY id LIMIT {PAGE_SIZE}
+        """  # noqa: S608  (constants)
+        statement = text(query).bindparams(*text_arrays("types"), bindparam("needle", type_=LargeBinary))
+        async with database.read() as connection:
+            rows = list(await connection.execute(statement, values))
+        for row in rows:
+            yield row
+        if len(rows) < PAGE_SIZE:
+            return
+        values["after"] = rows[-1].id
+
+
+async def _overwrite(database: Database, table: WorkTable, row_id: int, payload_type: type, subject: str) -> None:
+    """Read a row again under its lock, because a handler or another subject's erasure may have changed it."""
+    lock = text(f"SELECT * FROM ({table.rows}) AS work WHERE id = :id FOR UPDATE")  # noqa: S608  (a constant)
+    async with database.transaction() as connection:
+        for row in await connection.execute(lock, {"id": row_id}):
+            if (erased := _erase(payload_type, row.data, row.key, subject, is_json=table.is_json)) is not None:
+                await connection.execute(text(table.overwrite), {"id": row_id, "data": erased})
+
+
+def _erase(payload_type: type, data: bytes, key: str, subject: str, *, is_json: bool) -> bytes | None:
+    """Return a payload without a subject's fields, or None if it has none. The fields of a newer release stay."""
+    codec, is_binary = codec_for(payload_type), issubclass(payload_type, Message) and not is_json
+    try:
+        payload = codec.decode(data) if is_binary else msgspec.json.decode(data)
+        values = find_values(payload_type, codec.to_json(payload) if is_binary else payload, key)
+    except (InvalidRequestError, TypeError, msgspec.DecodeError):
+        return None  # A malformed message has no fields.
+    if not (values := [value for value in values if value.subject == subject]):
+        return None
+    clear_values(payload, values)
+    return codec.encode(payload) if is_binary else msgspec.json.encode(payload)

@@ -1,0 +1,241 @@
+"""Marks on the fields that hold personal data, and finding and clearing those fields in a payload. See ADR 79."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache
+from types import NoneType, UnionType
+from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin, get_type_hints
+from uuid import UUID
+
+import msgspec
+import pydantic
+from google.protobuf.message import Message
+from typing_extensions import is_typeddict
+
+from dockyard.payload_types import annotations_of, is_model, is_pydantic, pydantic_fields
+
+# In the path of a marked field, this stands for each item of a list and each value of a dict.
+EACH = None
+SUBJECT_TYPES = (str, int, UUID)
+
+_protobuf_marks: dict[str, dict[str, str]] = {}
+
+
+@dataclass(frozen=True, slots=True)
+class Personal:
+    """An annotation that marks a field as personal data, so that an erasure sets it to None. See `dockyard.erasure`.
+
+    ```python
+    @dataclass(frozen=True)
+    class TripRequested:
+        traveller_id: str
+        passport: Annotated[Passport | None, Personal(subject="traveller_id")]
+    ```
+
+    Args:
+        subject: The field of the same class that identifies the person: a `str`, `int` or `UUID`. By default the
+            subject is the id of the aggregate, the key of the message or timer, or the id of the transaction.
+    """
+
+    subject: str = ""
+
+
+def mark_personal(message_type: type[Message], field: str, *, subject: str = "") -> None:
+    """Mark a field of a protobuf message as `Personal` marks the field of a class. An erasure clears the field.
+
+    Call it in the module that declares the message's `Topic` or `Action`, so that every service has the mark.
+
+    Raises:
+        ValueError: If the message lacks one of the fields, or `subject` is not a string field.
+    """
+    name, fields = message_type.DESCRIPTOR.full_name, message_type.DESCRIPTOR.fields_by_name
+    if field not in fields:
+        raise ValueError(f"{name} has no field {field!r}")
+    subjects = [other.name for other in fields.values() if other.type == other.TYPE_STRING and not other.is_repeated]
+    if subject and (subject not in subjects or subject == field):
+        raise ValueError(f"the subject of {name}.{field} must be another string field, not {subject!r}")
+    _protobuf_marks.setdefault(name, {})[field] = subject
+    marked_fields.cache_clear()
+
+
+class MarkedField(NamedTuple):
+    """The keys that lead to a marked field in a payload's JSON form, and the key of its subject next to it, or ""."""
+
+    path: tuple[str | None, ...]
+    subject_key: str
+
+
+class PersonalValue(NamedTuple):
+    """The JSON value of a marked field, and its place in the payload. `subject` is None if the subject field is."""
+
+    subject: str | None
+    path: tuple[str | int, ...]
+    value: Any
+
+
+@cache
+def marked_fields(payload_type: type) -> tuple[MarkedField, ...]:
+    """Return the marked fields of a type, at any depth. Raises `TypeError` for one that could not be erased."""
+    return tuple(find_marks(payload_type))
+
+
+def marked_keys(payload_type: type) -> list[str]:
+    """Return the top-level keys of a payload's JSON form under which there is personal data."""
+    return list(dict.fromkeys(str(field.path[0]) for field in marked_fields(payload_type)))
+
+
+def refuse_personal_data(payload_type: type, name: str) -> None:
+    """Raise `TypeError` if the type of a result or signal has a marked field. No erasure would find its values."""
+    if find_marks(payload_type):
+        raise TypeError(
+            f"{name} cannot have personal data, because it is stored where an erasure does not look:"
+            f" replace the marked fields of {payload_type.__name__} with an id, and keep the data in a table or event"
+        )
+
+
+def find_values(payload_type: type, data: Any, default_subject: str) -> list[PersonalValue]:
+    """Return the values of the marked fields in the JSON form of a payload, except those that are null."""
+    found = []
+    for (*outer, key), subject_key in marked_fields(payload_type):
+        for path, owner in _follow(data, outer, ()):
+            if isinstance(owner, dict) and key is not None and owner.get(key) is not None:
+                subject = owner.get(subject_key) if subject_key else default_subject
+                found.append(PersonalValue(None if subject is None else str(subject), (*path, key), owner[key]))
+    return found
+
+
+def clear_values(payload: Any, values: Sequence[PersonalValue]) -> None:
+    """Remove the results of `find_values` from the payload's JSON form, or from the protobuf message itself."""
+    for value in values:
+        owner, (*outer, key) = payload, value.path
+        for part in outer:
+            owner = getattr(owner, str(part)) if isinstance(owner, Message) else owner[part]
+        if isinstance(owner, Message):
+            owner.ClearField(str(key))
+        else:
+            owner[key] = None
+
+
+def _follow(data: Any, keys: Sequence[str | None], path: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], Any]]:
+    if not keys:
+        yield path, data
+    elif isinstance(data, list | dict):
+        for key, item in enumerate(data) if isinstance(data, list) else data.items():
+            if keys[0] in {EACH, key}:
+                yield from _follow(item, keys[1:], (*path, key))
+
+
+def find_marks(annotation: Any, outer: tuple[Any, ...] = ()) -> list[MarkedField]:
+    """Return the marked fields within a type, without caching. `outer` has the classes that contain the type."""
+    annotation, marks, _ = _unwrap(annotation)
+    origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if marks:
+        raise TypeError("`Personal` marks a whole field: write `name: Annotated[list[str] | None, Personal(...)]`")
+    if not isinstance(origin, type) or origin is UnionType:
+        return _refuse_inner_marks(annotation, arguments, outer)
+    if issubclass(origin, Message):
+        return _find_protobuf_marks(origin.DESCRIPTOR, ())
+    if is_model(origin):
+        _refuse_inner_marks(annotation, arguments, outer)
+        return _find_model_marks(origin, outer)
+    if is_typeddict(origin) or (issubclass(origin, tuple) and hasattr(origin, "_fields")):
+        with suppress(NameError):
+            arguments = () if origin in outer else tuple(get_type_hints(origin, include_extras=True).values())
+        return _refuse_inner_marks(annotation, arguments, (*outer, origin))
+    items = arguments[1:] if issubclass(origin, Mapping) else [item for item in arguments if item is not ...]
+    if len(items) != 1:
+        return _refuse_inner_marks(annotation, items, outer)
+    return _prefix(EACH, find_marks(items[0], outer))
+
+
+def _find_model_marks(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
+    if model in outer:  # One further level shows whether the recursion would lead to marks.
+        return [] if outer.count(model) > 1 else _refuse_inner_marks(model, [], outer, _find_in_fields(model, outer))
+    found = _find_in_fields(model, outer)
+    return found if not found or _is_json_object(model) else _refuse_inner_marks(model, [], outer, found)
+
+
+def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
+    hints, keys, found = annotations_of(model), stored_keys(model), []
+    for name, hint in hints.items():
+        _, marks, is_optional = _unwrap(hint)
+        if not marks:
+            found += _prefix(keys.get(name, name), find_marks(hint, (*outer, model)))
+            continue
+        if not (is_optional and isinstance(marks[0], Personal)):
+            raise TypeError(
+                f"{model.__name__}.{name} is None after an erasure: annotate it as `Annotated[T | None, Personal(...)]`"
+            )
+        if (subject := marks[0].subject) and not _is_subject(hints.get(subject)):
+            raise TypeError(
+                f"the subject of {model.__name__}.{name} must be an unmarked str, int or UUID field of the same class,"
+                f" not {subject!r}"
+            )
+        found.append(MarkedField((keys[name],), subject and keys[subject]))
+    return found
+
+
+def _find_protobuf_marks(message: Any, outer: tuple[Any, ...]) -> list[MarkedField]:
+    marks, found = _protobuf_marks.get(message.full_name, {}), []
+    for field in message.fields:
+        if field.name in marks:
+            found.append(MarkedField((field.name,), marks[field.name]))
+        elif field.message_type is not None and outer.count(field.message_type) < 2:
+            inner = _find_protobuf_marks(field.message_type, (*outer, message))
+            found += _prefix(field.name, _prefix(EACH, inner) if field.is_repeated else inner)
+    if message in outer or message.GetOptions().map_entry:
+        return _refuse_inner_marks(message.full_name, [], outer, found)
+    return found
+
+
+def _refuse_inner_marks(
+    place: object, annotations: Sequence[Any], outer: tuple[Any, ...], found: Sequence[MarkedField] = ()
+) -> list[MarkedField]:
+    if found or any(find_marks(annotation, outer) for annotation in annotations):
+        raise TypeError(
+            f"personal data inside {getattr(place, '__name__', place)} could not be found in a stored payload:"
+            " mark the whole field that has this type"
+        )
+    return []
+
+
+def _unwrap(annotation: Any) -> tuple[Any, list[Any], bool]:
+    """Return a type without `Annotated` and `| None`, the marks that it had, and whether it allows None."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        inner, marks, is_optional = _unwrap(arguments[0])
+        return inner, marks + [item for item in arguments if item is Personal or type(item) is Personal], is_optional
+    if origin in {Union, UnionType} and NoneType in arguments:
+        inner, marks, _ = _unwrap(Union[tuple(item for item in arguments if item is not NoneType)])  # noqa: UP007
+        return inner, marks, True
+    return annotation, [], False
+
+
+def _is_subject(annotation: Any) -> bool:
+    inner, marks, _ = _unwrap(annotation)
+    inner = getattr(inner, "__supertype__", inner)  # A `NewType`.
+    return not marks and isinstance(inner, type) and issubclass(inner, SUBJECT_TYPES)
+
+
+def _is_json_object(model: Any) -> bool:
+    """Return whether a model is stored as a JSON object with one key for each field."""
+    if issubclass(model, msgspec.Struct):
+        return not model.__struct_config__.array_like
+    has_serializer = is_pydantic(model) and model.__pydantic_decorators__.model_serializers
+    return not (has_serializer or issubclass(model, pydantic.RootModel))
+
+
+def stored_keys(model: type[Any]) -> dict[str, str]:
+    """Return the key under which each field of a model or protobuf message is stored in JSON, by the field's name."""
+    if issubclass(model, Message):
+        return {name: name for name in model.DESCRIPTOR.fields_by_name}
+    if issubclass(model, msgspec.Struct):
+        return dict(zip(model.__struct_fields__, model.__struct_encode_fields__, strict=True))
+    if is_pydantic(model):
+        return {name: field.serialization_alias or name for name, field in pydantic_fields(model).items()}
+    return {name: name for name in model.__dataclass_fields__}
+
+
+def _prefix(key: str | None, fields: Sequence[MarkedField]) -> list[MarkedField]:
+    return [field._replace(path=(key, *field.path)) for field in fields]

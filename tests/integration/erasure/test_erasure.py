@@ -1,0 +1,275 @@
+"""Tests that an erasure removes a subject's marked fields from everything that a service stores (G16)."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
+
+import pytest
+import pytest_asyncio
+
+from dockyard import Aggregate, PendingError, Saga, Service, event
+from dockyard.erasure import ErasureRequest, ErasureResult, erase_action, older_data
+from dockyard.errors import StartupError
+from tests.conftest import DatabaseFactory
+from tests.integration.erasure.club import (
+    ANSWER,
+    ERASED,
+    FORGET,
+    INVITATIONS,
+    INVITE,
+    SEED_SQL,
+    SEND_LETTER,
+    Answer,
+    Club,
+    EmailChanged,
+    Guest,
+    Member,
+    address_of,
+    invitation,
+)
+from tests.redis_namespace import NAMESPACE
+from tests.running_service import RunningService, run_service
+from tests.stored_text import keys_with, tables_with
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+# An id that JSON escapes, and another that contains it.
+ADA, GRACE = 'a"\\dä', 'a"\\dä2'
+ALL_HANDLED = "SELECT WHERE NOT EXISTS (TABLE deferred_messages) AND NOT EXISTS (TABLE durable_timers)"
+OPERATOR_REASON = {"justification": "a test", "evidence": "a test"}
+
+
+@dataclass
+class RunningClub:
+    club: Club
+    running: RunningService
+
+    async def try_erase(self, subject: str) -> ErasureResult | str:
+        """Make one attempt, and return its result or what it waits for."""
+        function = next(item for item in self.club.service.declared_actions if item.action is erase_action("club"))
+        try:
+            result: ErasureResult = await function.function(None, ErasureRequest(subject))  # type: ignore[attr-defined]
+        except PendingError as pending:
+            return pending.message
+        return result
+
+    async def erase(self, subject: str) -> None:
+        async def is_erased() -> bool:
+            return isinstance(await self.try_erase(subject), ErasureResult)
+
+        await until(is_erased, interval_seconds=0.1)
+
+    async def places(self, person: str) -> set[str]:
+        return await tables_with(self.running.url, address_of(person))
+
+
+@pytest_asyncio.fixture
+async def url(make_database: DatabaseFactory) -> str:
+    return await make_database("club", seed_sql=SEED_SQL)
+
+
+@pytest_asyncio.fixture
+async def test(url: str) -> AsyncIterator[RunningClub]:
+    async with run_service((club := Club()).service, url, background_tasks=True, lease_seconds=30) as running:
+        yield RunningClub(club, running)
+
+
+async def test_aggregates_snapshots_caches_and_rebuilds_read_the_field_as_erased(test: RunningClub) -> None:
+    club = test.club
+    await club.join(ADA, GRACE)
+    await club.join(GRACE, "alan", ADA)
+    await club.member_list.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    events = await test.running.rows("SELECT * FROM events")
+    assert await test.places(ADA) == {"personal_data", "snapshots", "member_list"}
+    assert (await club.members.get(GRACE, version=2)).guest_emails == (address_of("alan"), address_of(ADA))
+
+    async with club.service.transaction() as tx:
+        club.sagas.start(tx, FORGET, saga_id := tx.new_id("erasure"), ErasureRequest(ADA))
+
+    async def has_completed() -> bool:
+        return (await club.sagas.wait(saga_id, 1)).state == "completed"
+
+    await until(has_completed)
+    assert (await club.sagas.wait(saga_id, 0))[ERASED] == ErasureResult(plain_events=0)
+    assert "effect" in {entry.kind for entry in (await club.sagas.timeline(saga_id)).entries}
+    assert await test.places(ADA) == set()
+    ada, grace = await club.members.get(ADA), await club.members.get(GRACE)
+    assert (ada.email, ada.guest_emails) == (None, (address_of(GRACE),))
+    assert (grace.email, grace.guest_emails) == (address_of(GRACE), (address_of("alan"), None))
+    assert json.loads((await club.members.history(ADA))[0].json) == {"email": None}
+    assert await test.running.rows("SELECT * FROM events") == events
+
+    async def is_rebuilt() -> bool:
+        return (await club.member_list.rebuild("key")).is_done
+
+    await until(is_rebuilt)
+    assert dict(await test.running.rows("SELECT * FROM member_list")) == {ADA: None, GRACE: address_of(GRACE)}
+
+
+async def test_no_replica_answers_from_memory_after_an_erasure(test: RunningClub) -> None:
+    async with run_service((other := Club()).service, test.running.url):
+        await other.join(ADA)
+        await test.erase(ADA)
+        assert (await other.members.wait_for(ADA, lambda member: True, 0)).email is None
+
+
+async def test_a_projection_that_has_read_the_data_cannot_write_it_afterwards(test: RunningClub) -> None:
+    test.club.may_project.clear()
+    await test.club.join(ADA)
+    await test.club.projecting.wait()
+    assert await test.try_erase(ADA) == "the erasure waits for a long database transaction to end"
+    test.club.may_project.set()
+    await test.erase(ADA)
+    assert await test.places(ADA) == set()
+
+
+async def test_a_handler_that_has_read_the_data_cannot_store_it_again(test: RunningClub) -> None:
+    await test.club.join(ADA)
+    async with asyncio.TaskGroup() as group, test.club.service.transaction() as tx:
+        member = await tx.load(Member, ADA)
+        erasure = group.create_task(test.erase(ADA))
+        await until(lambda: test.running.rows("SELECT FROM personal_data WHERE value IS NULL"))
+        member.record(EmailChanged(member.email))
+        member.record(invitation())
+    assert erasure.done() and await test.places(ADA) == set()
+
+
+async def test_an_unfinished_rebuild_delays_the_erasure(test: RunningClub) -> None:
+    await test.club.join(ADA)
+    async with test.running.locking("LOCK member_list IN ACCESS SHARE MODE"):
+        assert not (await test.club.member_list.rebuild("key")).is_done
+    assert "the rebuild of list_member" in str(await test.try_erase(ADA))
+    assert (await test.club.member_list.rebuild("key")).is_done
+    await test.erase(ADA)
+    assert await test.places(ADA) == set()
+
+
+async def test_unfinished_sagas_and_calls_delay_only_their_own_subjects(test: RunningClub) -> None:
+    club, club.is_post_slow = test.club, True
+    async with club.service.transaction() as tx:
+        club.sagas.start(tx, INVITE, saga_id := tx.new_id("invite"), invitation(GRACE))
+    with pytest.raises(PendingError):
+        await test.running.execute(SEND_LETTER, "letter-1", Guest.of(GRACE))
+    assert await test.try_erase(ADA) == ErasureResult(0)
+
+    assert await test.try_erase(GRACE) == f"the erasure waits for the saga {saga_id} to end"
+    async with club.service.transaction() as tx:
+        await club.sagas.signal(tx, saga_id, ANSWER, Answer())
+    await until(lambda: test.running.rows("SELECT FROM sagas WHERE status = 'ended'"))
+    assert await test.try_erase(GRACE) == "the erasure waits for a call of letter-1 to an outside system"
+    club.is_post_slow = False
+    await test.erase(GRACE)
+    assert await test.places(GRACE) == set()
+
+
+async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_redis: str) -> None:
+    async with run_service((club := Club()).service, url) as running:
+        async with club.service.transaction() as tx:
+            for key in ("skipped", "retried"):
+                tx.publish(INVITATIONS, invitation(ADA, GRACE), key=key)
+            tx.schedule(club.remind, invitation(GRACE, ADA), after=timedelta(days=1))
+        assert "all subscribers" in str(await RunningClub(club, running).try_erase(ADA))
+
+    club.is_broken = True
+    settings: dict[str, Any] = {
+        "redis_url": clean_redis,
+        "redis_namespace": NAMESPACE,
+        "lease_seconds": 30,
+    }
+    async with run_service(club.service, url, background_tasks=True, **settings) as running:
+        test = RunningClub(club, running)
+        await until(lambda: running.rows("SELECT FROM deferred_messages WHERE parked HAVING count(*) = 2"))
+        ids = dict(await running.rows("SELECT subject, message_id FROM deferred_messages"))
+
+        async def act(action: str, key: str) -> None:
+            path, headers = f"/v1/messages/{ids[key]}/{action}", {"Idempotency-Key": key}
+            (await running.admin_http.post(path, json=OPERATOR_REASON, headers=headers)).raise_for_status()
+
+        await act("skip", "skipped")
+        assert await test.places(ADA) >= {"deferred_messages", "message_actions"}
+        await test.erase(ADA)
+        assert (await test.places(ADA), keys_with(clean_redis, address_of(ADA))) == (set(), set())
+
+        club.is_broken = False
+        await act("retry", "retried")
+        await running.rows("UPDATE durable_timers SET due_at = now()")
+        await until(lambda: running.rows(ALL_HANDLED))
+    assert sorted(club.received, key=str) == [[address_of(GRACE), None], [None, address_of(GRACE)]]
+
+
+@event("EmailChanged")
+@dataclass(frozen=True)
+class UnmarkedEmail:
+    email: str
+
+
+class UnmarkedMember(Aggregate, events=[UnmarkedEmail], name="Member"):
+    def apply(self, event: Any) -> None:
+        pass
+
+
+@dataclass(frozen=True)
+class UnmarkedInvitation:
+    guests: list[dict[str, str]]
+
+
+async def test_data_from_before_the_mark_reads_as_erased_and_is_reported(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(older_data, "EVENTS_PER_PAGE", 2)
+    monkeypatch.setattr(older_data, "SAGAS_PER_PAGE", 1)
+    earlier, invite = Service("club"), Saga("invite", input=UnmarkedInvitation)
+    answer = invite.wait("answer", signal=Answer, timeout=timedelta(days=1))
+    sagas, unmarked = (
+        earlier.coordinator(invite),
+        UnmarkedInvitation(invitation(ADA).model_dump(by_alias=True)["guests"]),
+    )
+    async with run_service(earlier, url, background_tasks=True, lease_seconds=30) as running:
+        async with earlier.transaction() as tx:
+            for member_id in (GRACE, "alan", ADA):
+                tx.add(member := UnmarkedMember(member_id))
+                member.record(UnmarkedEmail(address_of(member_id)))
+            sagas.start(tx, invite, ended := tx.new_id("invite"), unmarked)
+            sagas.start(tx, invite, waiting := tx.new_id("invite"), unmarked)
+        async with earlier.transaction() as tx:
+            await sagas.signal(tx, ended, answer, Answer())
+        await until(lambda: running.rows("SELECT FROM sagas WHERE status = 'ended'"))
+
+    async with run_service((club := Club()).service, url, background_tasks=True, lease_seconds=30) as running:
+        test = RunningClub(club, running)
+        assert await test.try_erase(ADA) == f"the erasure waits for the saga {waiting} to end"
+        async with club.service.transaction() as tx:
+            await club.sagas.signal(tx, waiting, ANSWER, Answer())
+        await test.erase(ADA)
+        assert (await test.try_erase(ADA), await test.places(ADA)) == (ErasureResult(plain_events=1), {"events"})
+        assert [(await club.members.get(name)).email for name in (ADA, GRACE)] == [None, address_of(GRACE)]
+
+
+class FragileMember(Aggregate, events=[EmailChanged]):
+    def apply(self, event: Any) -> None:
+        self.email = event.email.lower()
+
+
+async def test_an_aggregate_that_would_become_unreadable_is_not_erased(url: str) -> None:
+    club = Club()
+    fragile = club.service.repository(FragileMember)
+    async with run_service(club.service, url) as running:
+        async with club.service.transaction() as tx:
+            tx.add(member := FragileMember(ADA))
+            member.record(EmailChanged(address_of(ADA)))
+        assert "FragileMember accepts None" in str(await RunningClub(club, running).try_erase(ADA))
+        assert (await fragile.get(ADA)).email == address_of(ADA)
+
+
+async def test_a_service_must_be_able_to_erase_what_it_stores(url: str) -> None:
+    service = Service("club")
+    async with run_service(service, url), service.transaction() as tx:
+        tx.add(member := Member(ADA))
+        with pytest.raises(TypeError, match=r"call `service.repository`"):
+            member.record(EmailChanged(address_of(ADA)))
+    service.publishes(INVITATIONS)
+    with pytest.raises(StartupError, match=r"GuestsInvited.*call `service.erasure\(\)`"):
+        async with run_service(service, url):
+            pass

@@ -1,0 +1,139 @@
+"""Tests that every marked field is found in a payload, and that a mark which could not be erased is refused."""
+
+from dataclasses import dataclass, make_dataclass
+from datetime import timedelta
+from typing import Annotated, Any, NamedTuple, Optional
+from uuid import UUID
+
+import msgspec
+import pytest
+from google.protobuf.api_pb2 import Api, Method
+from pydantic import BaseModel, RootModel, model_validator
+from typing_extensions import TypedDict
+
+from dockyard import Action, Aggregate, Personal, Saga, SagaRun, Service, Transaction, mark_personal
+from dockyard.payloads import Codec
+from dockyard.personal_data import clear_values, find_values
+from dockyard.saga import InvalidSagaDefinitionError
+
+Name = Annotated[str | None, Personal(subject="person_id")]
+
+
+@dataclass(frozen=True)
+class Person:
+    person_id: int
+    name: Name
+
+
+class Renamed(msgspec.Struct, rename="camel"):
+    person_id: UUID
+    full_name: Optional[Annotated[str, Personal(subject="person_id")]]  # noqa: UP045
+
+
+class Group(BaseModel):
+    leader: Person | None
+    rows: list[tuple[Person, ...]]
+    by_role: dict[str, Person]
+    note: Annotated[dict[str, str] | None, Personal()] = None
+
+
+def test_values_are_found_at_any_depth_with_their_subjects() -> None:
+    group = Group(leader=None, rows=[(Person(1, "Ada"), Person(2, None))], by_role={"": Person(3, "Alan")}, note={})
+    data = Codec(Group).to_json(group)
+    values = find_values(Group, data, "group-1")
+    assert values == [
+        ("1", ("rows", 0, 0, "name"), "Ada"),
+        ("3", ("by_role", "", "name"), "Alan"),
+        ("group-1", ("note",), {}),
+    ]
+    clear_values(data, values[:1])
+    assert Codec(Group).from_json(data) == group.model_copy(update={"rows": [(Person(1, None), Person(2, None))]})
+
+    data = Codec(Renamed).to_json(Renamed(UUID(int=1), "Ada"))
+    assert find_values(Renamed, data, "") == [(str(UUID(int=1)), ("fullName",), "Ada")]
+
+
+def test_a_marked_protobuf_field_is_cleared_in_the_message() -> None:
+    mark_personal(Method, "request_type_url", subject="name")
+    api = Api(methods=[Method(name="ada", request_type_url="a"), Method(name="alan", request_type_url="b")])
+    values = find_values(Api, Codec(Api).to_json(api), "")
+    clear_values(api, [value for value in values if value.subject == "alan"])
+    assert [method.request_type_url for method in api.methods] == ["a", ""]
+    for field, subject in (("missing", ""), ("name", "missing"), ("name", "request_streaming"), ("name", "name")):
+        with pytest.raises(ValueError, match=r"no field|another string field"):
+            mark_personal(Method, field, subject=subject)
+
+
+class Typed(TypedDict):
+    name: Name
+
+
+class Pair(NamedTuple):
+    person: Person
+
+
+class Listed(msgspec.Struct, array_like=True):
+    person_id: str
+    name: Name
+
+
+class Tree(BaseModel):
+    person: Person
+    children: list["Tree"]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "remedy"),
+    [
+        (Annotated[str, Personal()], "is None after an erasure"),
+        (Annotated[str | None, Personal], "is None after an erasure"),
+        (Annotated[str | None, Personal(subject="missing")], "must be an unmarked str, int or UUID field"),
+        (Annotated[str | None, Personal(subject="field")], "must be an unmarked str, int or UUID field"),
+        (list[Annotated[str | None, Personal()]], "marks a whole field"),
+        (Typed, "marks a whole field"),
+        *((hidden, "mark the whole field") for hidden in (Person | str, tuple[Person, int], Pair, Listed, Tree)),
+        (RootModel[list[Person]], "mark the whole field"),
+    ],
+)
+def test_a_mark_that_could_not_be_erased_is_refused(annotation: Any, remedy: str) -> None:
+    with pytest.raises(TypeError, match=remedy):
+        Codec(make_dataclass("Payload", [("field", annotation)]))
+
+
+def test_results_and_signals_cannot_have_personal_data() -> None:
+    async def command(tx: Transaction, request: Person) -> Group:
+        raise NotImplementedError
+
+    async def step(tx: Transaction, run: SagaRun[Person]) -> Group:
+        raise NotImplementedError
+
+    saga = Saga("saga", input=Person)
+    for declare in (
+        lambda: Action("club", "find", request=Person, result=Group),
+        lambda: Service("club").command()(command),
+        lambda: saga.local()(step),
+        lambda: saga.wait("answer", signal=Group, timeout=timedelta(days=1)),
+    ):
+        with pytest.raises((TypeError, InvalidSagaDefinitionError), match="cannot have personal data"):
+            declare()
+
+
+class Joined(BaseModel):
+    person_id: str
+    name: Name
+
+    @model_validator(mode="after")
+    def require_name(self) -> "Joined":
+        assert self.name or self.person_id != "strict"
+        return self
+
+
+class Member(Aggregate, events=[Joined]):
+    def apply(self, event: Any) -> None:
+        pass
+
+
+@pytest.mark.parametrize(("person_id", "remedy"), [("", "subject must not be empty"), ("strict", "must also be valid")])
+def test_an_event_that_could_not_be_erased_is_not_recorded(person_id: str, remedy: str) -> None:
+    with pytest.raises(TypeError, match=remedy):
+        Member("m-1").record(Joined(person_id=person_id, name="Ada"))
