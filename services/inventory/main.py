@@ -13,3 +13,5 @@ service.app.include_router(api.router)
 service.add_servicer("shop.inventory.v1.InventoryService", InventoryServicer, add_InventoryServiceServicer_to_server)
 service.publishes(CATALOGUE)
 service.choreography(RULES, coordinator="order")
+# The events of a choreographed checkout carry the address through this service.
+service.erasure()

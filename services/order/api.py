@@ -1,4 +1,4 @@
-"""The public REST API: placing, reading and cancelling orders, and reading products.
+"""The public REST API: placing, reading and cancelling orders, erasing customers, and reading products.
 
 Any user may call the order routes. `order.ownership` decides which orders they find.
 """
@@ -30,12 +30,14 @@ from dockyard.http import (
 from dockyard.resilience import priority
 from dockyard.runtime import Priority, record_command_replays
 from dockyard.validation import VERSION_MAX, invalid_fields_error, validate_timestamp, validate_version
-from order import handlers, read_model
+from order import erasure, handlers, read_model
 from order.availability import availability
 from order.domain import Order, OrderRequest, OrderStatus
 from order.ownership import get_accessible_order
 from order.schemas import (
     CancelOrderIn,
+    ErasureIn,
+    ErasureOut,
     OrderEventOut,
     OrderHistoryOut,
     OrderIn,
@@ -47,6 +49,7 @@ from order.schemas import (
 from order.watching import follow_order, stream_slot
 from shop.customers import current_customer_id
 from shop.fields import CUSTOMER_ID, ID, Sku
+from shop.scopes import CUSTOMERS
 
 POSITION_HEADER, AFTER_HEADER = "Dockyard-Position", "Dockyard-After"
 
@@ -56,6 +59,14 @@ OrderId = Annotated[
     Field(
         description="Replace the example with the `order_id` of an order.",
         examples=["ord_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+ErasureId = Annotated[
+    str,
+    ID,
+    Field(
+        description="Replace the example with the `erasure_id` of an erasure.",
+        examples=["era_01a2b07e47337e338063262182e07f9c"],
     ),
 ]
 PreferHeader = Annotated[
@@ -112,12 +123,21 @@ PLACE_RESPONSES = document_responses(
     202, 201, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER, REPLAYED_HEADER, *RATE_LIMIT_HEADERS]
 )
 CANCEL_RESPONSES = document_responses(202, 200, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER])
+ERASE_RESPONSES = document_responses(
+    202,
+    200,
+    model=ErasureOut,
+    headers=[OpenApiResponseHeader("Location", "The URL path of the erasure.", "^(/.+)?/v1/erasures/[a-z0-9_]+$")],
+)
 
 # Used if the request has no body.
 DEFAULT_CANCEL_BODY = CancelOrderIn()
 NORMAL, SHEDDABLE = Depends(priority(Priority.NORMAL)), Depends(priority(Priority.SHEDDABLE))
 
 router = APIRouter(prefix="/v1", route_class=StrictJsonRoute, tags=["orders"], dependencies=[Security(authenticate)])
+erasure_router = APIRouter(
+    prefix="/v1", route_class=StrictJsonRoute, tags=["erasure"], dependencies=[Security(authenticate)]
+)
 product_router = APIRouter(
     prefix="/v1", route_class=StrictJsonRoute, tags=["products"], dependencies=[Security(anonymous)]
 )
@@ -254,6 +274,34 @@ async def get_order_timeline(order_id: OrderId, response: Response) -> OrderTime
     return timeline
 
 
+@erasure_router.delete("/customers/me", status_code=202, responses=ERASE_RESPONSES)
+async def erase_me(request: Request, response: Response, prefer: PreferHeader = "") -> ErasureOut:
+    """Erase the caller's addresses, account name and carts in all services. Amounts and ids are kept.
+
+    The erasure waits until the caller's orders are shipped, rejected or cancelled. Until it has completed, new orders
+    are refused, and repeating the request returns the same erasure. It cannot be undone.
+
+    Returns 200 if the erasure has completed, otherwise 202. With `Prefer: wait=N`, waits up to N seconds for that.
+    """
+    return _respond_to_erasure(request, response, await erasure.erase(current_customer_id(), parse_prefer_wait(prefer)))
+
+
+@erasure_router.post(
+    "/erasures", status_code=202, responses=ERASE_RESPONSES, dependencies=[Security(authenticate, scopes=[CUSTOMERS])]
+)
+async def erase_customer(
+    request: Request, response: Response, body: ErasureIn, prefer: PreferHeader = ""
+) -> ErasureOut:
+    """Erase any customer, as `DELETE /v1/customers/me` erases the caller."""
+    return _respond_to_erasure(request, response, await erasure.erase(body.customer_id, parse_prefer_wait(prefer)))
+
+
+@erasure_router.get("/erasures/{erasure_id}")
+async def get_erasure(erasure_id: ErasureId, prefer: PreferHeader = "") -> ErasureOut:
+    """Return one of the caller's erasures, or any with the scope `staff:customers`."""
+    return await erasure.get_erasure(erasure_id, parse_prefer_wait(prefer))
+
+
 @product_router.get("/products/{sku}")
 async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
     """Return a product and its available stock.
@@ -288,3 +336,9 @@ def _respond_to_write(request: Request, response: Response, order: Order) -> Ord
     response.headers[POSITION_HEADER] = str(order.position)
     response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/orders/{order.id}"
     return OrderOut.model_validate(order)
+
+
+def _respond_to_erasure(request: Request, response: Response, result: ErasureOut) -> ErasureOut:
+    response.status_code = 200 if result.status == "completed" else 202
+    response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/erasures/{result.erasure_id}"
+    return result

@@ -45,8 +45,8 @@ LOCK_CUSTOMERS = text(
         ON CONFLICT (customer_id) DO UPDATE SET open_orders = customers.open_orders
         RETURNING *
     )
-    SELECT customer_id, failure_expiries, order_id, listed.version::int, type, recorded_at, data->>'reason' AS reason,
-           has_waited, is_tcc
+    SELECT customer_id, erasure_id, failure_expiries, order_id, listed.version::int, type, recorded_at,
+           data->>'reason' AS reason, has_waited, is_tcc
       FROM locked
       LEFT JOIN LATERAL jsonb_each_text(open_orders) AS listed (order_id, version) ON true
       LEFT JOIN LATERAL (
@@ -71,18 +71,6 @@ SAVE_CUSTOMERS = text(
     """
 )
 
-# The read model adds the orders that a replica of the previous release has placed during the upgrade.
-HAS_UNFINISHED_ORDERS = text(
-    """
-    SELECT EXISTS (
-        SELECT FROM (SELECT jsonb_object_keys(open_orders) FROM customers WHERE customer_id = :customer_id
-                     UNION SELECT order_id FROM order_view WHERE customer_id = :customer_id AND status = 'pending'
-                    ) AS listed (order_id)
-         WHERE (SELECT type FROM events WHERE stream_id = order_id AND stream_type = 'Order'
-                 ORDER BY version DESC LIMIT 1) <> ALL (:finishing_events))
-    """
-).bindparams(*text_arrays("finishing_events"))
-
 
 class CustomerLimitError(ConflictError):
     """An error for an order over a limit. Unlike `OverloadedError`, it does not roll back the rest of its group."""
@@ -93,11 +81,13 @@ class Customer:
     """A locked row of `customers`.
 
     Attributes:
+        erasure_id: Set while the customer is being erased.
         open_orders: By id, the version from which each unfinished order is followed.
         failure_expiries: For each failed or cancelled order, when it stops counting.
     """
 
     customer_id: str
+    erasure_id: str | None = None
     open_orders: dict[str, int] = field(default_factory=dict)
     failure_expiries: list[datetime] = field(default_factory=list)
 
@@ -131,7 +121,7 @@ async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None
     if missing := [*{*customer_ids} - locked.keys()]:
         for row in await tx.connection.execute(LOCK_CUSTOMERS, {"customer_ids": missing}):
             if row["customer_id"] not in locked:
-                locked[row["customer_id"]] = Customer(row["customer_id"], failure_expiries=row["failure_expiries"])
+                locked[row["customer_id"]] = Customer(row["customer_id"], row["erasure_id"], {}, row["failure_expiries"])
             _count_order(locked[row["customer_id"]], row)
 
 
@@ -139,12 +129,6 @@ async def lock_customer(tx: Transaction, customer_id: str) -> Customer:
     """Lock a customer, and return the object that all calls of the transaction's group share."""
     await lock_customers(tx, [customer_id])
     return _get_locked(tx)[customer_id]
-
-
-async def has_unfinished_orders(tx: Transaction, customer_id: str) -> bool:
-    """Return whether a customer has an order that is pending or being cancelled. Lock the customer to keep it false."""
-    values = {"customer_id": customer_id, "finishing_events": [*FINISHING_EVENTS]}
-    return bool(await tx.connection.scalar(HAS_UNFINISHED_ORDERS, values))
 
 
 def is_too_large_to_wait(order: Order) -> bool:

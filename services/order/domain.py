@@ -10,11 +10,11 @@ See event sourcing in docs/patterns.md.
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Any, get_args
+from typing import Annotated, Any, get_args
 
 import msgspec
 
-from dockyard import Aggregate, ConflictError, InvalidRequestError, RejectedError, event
+from dockyard import Aggregate, ConflictError, InvalidRequestError, Personal, RejectedError, event
 from shop.fields import CUSTOMER_ID, ID
 from shop.money import MINOR_UNITS_MAX, Money, total
 
@@ -61,6 +61,10 @@ class Address(msgspec.Struct, frozen=True):
     zone: str
 
 
+# The address next to a `customer_id`. It is None once the customer has been erased.
+ErasableAddress = Annotated[Address | None, Personal(subject="customer_id")]
+
+
 class PaymentConfirmation(msgspec.Struct, frozen=True):
     """The page on which the customer must confirm an order's payment (3-D Secure), and until when."""
 
@@ -104,7 +108,7 @@ class OrderPlaced(msgspec.Struct, frozen=True):
     customer_id: str
     lines: tuple[PricedLine, ...]
     total: Money
-    ship_to: Address
+    ship_to: ErasableAddress
     coordination: str
     at: datetime
 
@@ -209,6 +213,7 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
     """An order. Each method that changes it records at most one event, and none if it is called a second time.
 
     Attributes:
+        ship_to: The delivery address, or None if the customer has been erased.
         reason: Why the order was rejected or cancelled, or "".
         cancel_requested: The reason of the customer's cancellation request, or "".
         abort_code: The error code with which the checkout was aborted, or "".
@@ -220,7 +225,7 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
     coordination: str
     lines: tuple[PricedLine, ...]
     total: Money
-    ship_to: Address
+    ship_to: Address | None
     placed_at: datetime
     updated_at: datetime
     status: OrderStatus = OrderStatus.PENDING

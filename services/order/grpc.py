@@ -13,7 +13,7 @@ from dockyard.eventsourcing import parse_position
 from dockyard.grpc import to_message
 from dockyard.http import resolve_page_size
 from dockyard.validation import IDEMPOTENCY_KEY, invalid_fields_error, validate_timestamp, validate_version
-from order import handlers, read_model
+from order import erasure, handlers, read_model
 from order.availability import availability
 from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest
 from order.ownership import get_accessible_order
@@ -21,8 +21,9 @@ from order.schemas import DEFAULT_CANCEL_REASON
 from order.service import service
 from order.watching import follow_order, stream_slot
 from shop.customers import current_customer_id
-from shop.fields import ADDRESS_FIELDS, ID
-from shop.order.v1 import order_pb2, order_pb2_grpc, products_pb2, products_pb2_grpc
+from shop.fields import ADDRESS_FIELDS, CUSTOMER_ID, ID
+from shop.order.v1 import erasure_pb2, erasure_pb2_grpc, order_pb2, order_pb2_grpc, products_pb2, products_pb2_grpc
+from shop.scopes import CUSTOMERS
 
 WAIT_SECONDS_MAX = 60
 # How long after a stream's lifetime a write to a client that has stopped reading is abandoned.
@@ -96,6 +97,26 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         return to_message(order_pb2.GetOrderTimelineResponse, timeline, position=str(position))
 
 
+class ErasureServicer(erasure_pb2_grpc.ErasureServiceServicer):
+    @allow_users()
+    async def EraseMe(self, request: erasure_pb2.EraseMeRequest, context: Any) -> erasure_pb2.EraseMeResponse:
+        result = await erasure.erase(current_customer_id(), _limit_wait(request.wait_seconds))
+        return to_message(erasure_pb2.EraseMeResponse, erasure=result)
+
+    @allow_users(CUSTOMERS)
+    async def EraseCustomer(
+        self, request: erasure_pb2.EraseCustomerRequest, context: Any
+    ) -> erasure_pb2.EraseCustomerResponse:
+        customer_id = CUSTOMER_ID.check("customer_id", request.customer_id)
+        result = await erasure.erase(customer_id, _limit_wait(request.wait_seconds))
+        return to_message(erasure_pb2.EraseCustomerResponse, erasure=result)
+
+    @allow_users()
+    async def GetErasure(self, request: erasure_pb2.GetErasureRequest, context: Any) -> erasure_pb2.GetErasureResponse:
+        result = await erasure.get_erasure(ID.check("erasure_id", request.erasure_id))
+        return to_message(erasure_pb2.GetErasureResponse, erasure=result)
+
+
 class ProductServicer(products_pb2_grpc.ProductServiceServicer):
     @allow_anyone
     async def GetProduct(
@@ -110,8 +131,11 @@ class ProductServicer(products_pb2_grpc.ProductServiceServicer):
 
 def _write_options(request: order_pb2.PlaceOrderRequest | order_pb2.CancelOrderRequest) -> tuple[str, float]:
     """Return a write request's idempotency key, and the seconds to wait for its outcome."""
-    wait_seconds = min(max(request.wait_seconds, 0), WAIT_SECONDS_MAX)
-    return IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key), wait_seconds
+    return IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key), _limit_wait(request.wait_seconds)
+
+
+def _limit_wait(seconds: int) -> float:
+    return min(max(seconds, 0), WAIT_SECONDS_MAX)
 
 
 def _with_position(order: Order) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from datetime import UTC
 from opentelemetry import trace
 from sqlalchemy import select
 
-from dockyard import InDoubtError, InvalidRequestError, RejectedError, Transaction
+from dockyard import ConflictError, InDoubtError, InvalidRequestError, RejectedError, Transaction
 from dockyard.auth import current_caller
 from dockyard.errors import IdempotencyKeyReusedError, OverloadedError
 from dockyard.participant import CallResult
@@ -81,6 +81,7 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
 
     Raises:
         InvalidRequestError: If the order uses a coordination mode that is disabled.
+        ConflictError: If the customer is being erased.
         IdempotencyKeyReusedError: If the key was used for another order. `details` has its id once it is stored.
         OverloadedError: If admission control or one of the customer's limits rejects the request. Nothing was stored.
     """
@@ -134,6 +135,8 @@ async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> Call
 async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     """Store an order and start its checkout, in one commit."""
     customer = await lock_customer(tx, new.request.customer_id)
+    if customer.erasure_id:
+        raise ConflictError("your data is being erased; order again afterwards", code="erasure-in-progress")
     customer.check_limits(tx.now)
     prices = await get_prices(tx, [line.sku for line in new.request.lines])
     order = Order.place(new.order_id, new.request, prices, tx.now)

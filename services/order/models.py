@@ -15,7 +15,7 @@ class Base(DeclarativeBase):
 
 
 class OrderRow(Base):
-    """An order in the read model. Only the projection in `read_model` writes this table."""
+    """An order in the read model. Only the projection in `read_model` and an erasure write this table."""
 
     __tablename__ = "order_view"
     __table_args__ = (
@@ -33,7 +33,7 @@ class OrderRow(Base):
     lines: Mapped[list[dict[str, Any]]] = mapped_column(JSONB)
     total_minor: Mapped[int] = mapped_column(BigInteger)
     currency: Mapped[str]
-    ship_to: Mapped[dict[str, str]] = mapped_column(JSONB)
+    ship_to: Mapped[dict[str, str] | None] = mapped_column(JSONB(none_as_null=True))
     placed_at: Mapped[datetime]
     updated_at: Mapped[datetime]
     version: Mapped[int]
@@ -52,6 +52,22 @@ class CustomerRow(Base):
     customer_id: Mapped[str] = mapped_column(primary_key=True)
     open_orders: Mapped[dict[str, int]] = mapped_column(JSONB, server_default="{}")
     failure_expiries: Mapped[list[datetime]] = mapped_column(ARRAY(DateTime(timezone=True)), server_default="{}")
+    # Set while the customer is being erased.
+    erasure_id: Mapped[str | None]
+
+
+class Erasure(Base):
+    """The record of a customer's erasure. `saga_id` is its latest saga, and `requested_by` a token's subject."""
+
+    __tablename__ = "erasures"
+
+    erasure_id: Mapped[str] = mapped_column(primary_key=True)
+    saga_id: Mapped[str]
+    customer_id: Mapped[str]
+    requested_by: Mapped[str]
+    requested_at: Mapped[datetime]
+    completed_at: Mapped[datetime | None]
+    plain_events: Mapped[int] = mapped_column(server_default="0")
 
 
 class Product(Base):

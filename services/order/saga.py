@@ -15,7 +15,8 @@ from dockyard.saga import PendingStep
 from order.admin import UncoordinatedCheckouts
 from order.choreography import checkouts
 from order.customers import is_too_large_to_wait
-from order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Order, OrderLine
+from order.domain import ORCHESTRATED, TCC, TWO_PHASE, ErasableAddress, Order, OrderLine
+from order.erasure_saga import ERASURE
 from order.service import orders, service
 from shop.actions import BOOK_SHIPMENT, CHARGE, CONFIRMATION_URL, DEDUCT_STOCK
 from shop.inventory.v1.inventory_pb2 import DeductStock
@@ -29,12 +30,12 @@ OUTAGE_TOLERANCE_SECONDS = 600.0
 
 
 class CheckoutInput(msgspec.Struct, frozen=True):
-    """The input of a checkout. `card` is the encrypted card token, which is erased when the saga ends."""
+    """The input of a checkout. The address and `card`, the encrypted card token, are erased when the saga ends."""
 
     customer_id: str
     lines: tuple[OrderLine, ...]
     amount: Money
-    ship_to: Address
+    ship_to: ErasableAddress
     card: str = ""
     cannot_wait: bool = False
 
@@ -125,5 +126,5 @@ async def reject_cancel(tx: Transaction, run: SagaRun[CancellationInput]) -> Non
 
 
 sagas = service.coordinator(
-    *CHECKOUT_SAGAS.values(), CANCELLATION, choreographies=[checkouts], transactions=UncoordinatedCheckouts()
+    *CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, choreographies=[checkouts], transactions=UncoordinatedCheckouts()
 )

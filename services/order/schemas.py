@@ -1,7 +1,7 @@
 """The request and response bodies of the order service's REST API. The gRPC API maps its messages from them."""
 
 from datetime import datetime
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pydantic import ConfigDict, Field
 
@@ -10,7 +10,7 @@ from dockyard.saga import TimelineEntryKind
 from dockyard.validation import KEYWORD
 from order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, OrderStatus
 from shop.addresses import AddressIn
-from shop.fields import TEXT, CardToken, Sku
+from shop.fields import CUSTOMER_ID, TEXT, CardToken, Sku
 
 DEFAULT_CANCEL_REASON = "customer changed their mind"
 
@@ -37,7 +37,9 @@ class OrderIn(RequestBody):
 
 
 class CancelOrderIn(RequestBody):
-    reason: Annotated[str, TEXT, Field(description="Stored with the order.")] = DEFAULT_CANCEL_REASON
+    reason: Annotated[str, TEXT, Field(description="Stored with the order. An erasure keeps it.")] = (
+        DEFAULT_CANCEL_REASON
+    )
 
 
 class MoneyOut(ResponseBody):
@@ -76,9 +78,9 @@ class PaymentConfirmationOut(ResponseBody):
 class OrderOut(ResponseBody):
     """Response body with the state of an order.
 
-    `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator;
-    only staff see its details.
-    `payment_confirmation` is set while a pending order waits for its customer.
+    `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator, and
+    only staff see its details. `payment_confirmation` is set while a pending order waits for its customer. `ship_to` is
+    null after an erasure.
     """
 
     model_config = ConfigDict(json_schema_serialization_defaults_required=True)
@@ -90,7 +92,7 @@ class OrderOut(ResponseBody):
     coordination: Coordination
     lines: list[OrderLineOut]
     total: MoneyOut
-    ship_to: AddressOut
+    ship_to: AddressOut | None
     placed_at: datetime
     updated_at: datetime
     version: int
@@ -151,6 +153,24 @@ class OrderTimelineOut(ResponseBody):
     waits_since: datetime | None
     entries: list[TimelineEntryOut]
     holds: list[HoldIntervalOut]
+
+
+class ErasureIn(RequestBody):
+    customer_id: Annotated[str, CUSTOMER_ID, Field(description="The customer to erase.", examples=["alan"])]
+
+
+class ErasureOut(ResponseBody):
+    """Response body with the state of a customer's erasure."""
+
+    erasure_id: str
+    customer_id: str
+    status: Literal["in-progress", "completed", "failed"] = Field(description="`failed` if an operator has closed it.")
+    requested_at: datetime
+    completed_at: datetime | None
+    open_order_ids: list[str] = Field(description="Up to 20 of the orders that the erasure waits for.")
+    plain_events: int = Field(
+        description="The number of events from before erasure was supported. Their addresses are hidden, but stored."
+    )
 
 
 class ProductAvailabilityOut(ResponseBody):

@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from opentelemetry.trace import Span, SpanKind
-from sqlalchemy import select
+from sqlalchemy import delete, select
 from sqlalchemy.dialects.postgresql import insert
 
 from dockyard import ExecutionMode, ExternalCall, InvalidRequestError, PendingError, RejectedError, Transaction
+from dockyard.erasure import ErasureRequest
 from dockyard.grpc import to_message
 from dockyard.participant import ActionLabels, ManualActionRequiredError
 from dockyard.runtime import DecryptionError, is_encrypted
@@ -260,3 +261,9 @@ async def open_account(tx: Transaction, request: OpenAccount) -> None:
         .values(account_id=CUSTOMER_ID.check("account_id", request.account_id), name=TEXT.check("name", request.name))
         .on_conflict_do_update(index_elements=[Account.account_id], set_={"name": request.name})
     )
+
+
+@service.erasure()
+async def erase_account_name(tx: Transaction, request: ErasureRequest) -> None:
+    """Erase the name of a customer's account. The payments and the ledger have only its id, and are kept."""
+    await tx.session.execute(delete(Account).filter_by(account_id=request.subject))

@@ -8,6 +8,7 @@ from sqlalchemy import func, select, update
 from sqlalchemy.dialects.postgresql import insert
 
 from dockyard import ExecutionMode, InvalidRequestError, NotFoundError, Transaction
+from dockyard.erasure import ErasureRequest
 from dockyard.grpc import to_message
 from dockyard.participant import ActionLabels
 from shipping import domain
@@ -143,6 +144,14 @@ async def release_shipments(batch: Sequence[tuple[Transaction, OrderConfirmed]])
         update(Shipment)
         .where(Shipment.transaction_id.in_(order_ids), Shipment.status.in_(domain.AWAITING_CONFIRMATION))
         .values(status=ShipmentStatus.RELEASED)
+    )
+
+
+@service.erasure()
+async def erase_addresses(tx: Transaction, request: ErasureRequest) -> None:
+    """Erase the addresses of a customer's shipments, which are known only by their order ids."""
+    await tx.session.execute(
+        update(Shipment).where(Shipment.transaction_id.in_(request.related_ids)).values(address={})
     )
 
 

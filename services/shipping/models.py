@@ -48,7 +48,10 @@ class CapacityDay(Base):
 
 
 class Shipment(Base):
-    """The shipment of one transaction, such as an order. `status` is a `ShipmentStatus`."""
+    """The shipment of one transaction, such as an order. `status` is a `ShipmentStatus`.
+
+    `address` is empty after an erasure.
+    """
 
     __tablename__ = "shipments"
     __table_args__ = (CheckConstraint("status IN ('held', 'booked', 'released', 'dispatched', 'cancelled')"),)

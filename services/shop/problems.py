@@ -25,6 +25,7 @@ document_error("already-rejected", "The order was rejected, so there is nothing 
 document_error("already-shipped", "The order has shipped and can no longer be cancelled.", ConflictError)
 document_error("cancel-requested", "The customer cancelled the order before it was confirmed.", RejectedError)
 document_error("checkout-timed-out", "The checkout did not finish in time and was aborted.", RejectedError)
+document_error("erasure-in-progress", "The customer's data is being erased. Order again afterwards.", ConflictError)
 document_error("invalid-subject", "The token's subject cannot be used as a customer id.", PermissionDeniedError)
 document_error("mixed-currencies", "The order's products are priced in more than one currency.", RejectedError)
 document_error("twophase-not-allowed", "The two-phase mode can lock products and is disabled.", InvalidRequestError)

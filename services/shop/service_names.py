@@ -4,7 +4,7 @@ from shop.checkout_steps import PARTICIPANTS
 
 __all__ = ["CHECKOUT_SERVICES", "MESSAGING_SERVICES", "PARTICIPANTS", "SERVICE_NAMES"]
 
-# The services that publish and consume events.
+# The services that publish and consume the events of orders.
 MESSAGING_SERVICES = ("order", *PARTICIPANTS)
 # The services that an order passes through. Each one comes after the services that it sends commands to.
 CHECKOUT_SERVICES = ("psp", *PARTICIPANTS, "order")

@@ -1,8 +1,13 @@
-"""The shop's topics. An event's key is its order id, except in the catalogue, where it is the SKU."""
+"""The shop's topics. An event's key is its order id, a SKU in the catalogue, or the id of an erasure's saga."""
 
+from dockyard import mark_personal
 from dockyard.messaging import Topic
 from shop.checkout_steps import PARTICIPANT_EVENTS, PARTICIPANTS
+from shop.erasure_events import CartErasureRequested, CartsErased
 from shop.events.v1 import events_pb2 as events
+
+mark_personal(events.OrderPlaced, "ship_to", subject="customer_id")
+mark_personal(events.Checkout, "ship_to", subject="customer_id")
 
 CATALOGUE = Topic("catalogue", events=[events.ProductListed], publishers=["inventory"], subscribers=["order"])
 
@@ -30,4 +35,8 @@ CHECKOUTS = Topic(
     subscribers=["order", *PARTICIPANTS],
 )
 
-TOPICS = (CATALOGUE, SHIPMENTS, ORDERS, CHECKOUTS)
+ERASURES = Topic(
+    "erasures", events=[CartErasureRequested, CartsErased], publishers=["order", "cart"], subscribers=["cart", "order"]
+)
+
+TOPICS = (CATALOGUE, SHIPMENTS, ORDERS, CHECKOUTS, ERASURES)

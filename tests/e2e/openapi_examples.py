@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 # The services generate these, so a user copies them from an earlier response.
-GENERATED_IDS = frozenset({"order_id", "payment_id", "shipment_id", "charge_id"})
+GENERATED_IDS = frozenset({"order_id", "erasure_id", "payment_id", "shipment_id", "charge_id"})
 
 
 @dataclass(frozen=True, slots=True)

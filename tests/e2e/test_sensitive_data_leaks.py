@@ -35,7 +35,7 @@ ACCESS_TOKEN = re.compile(r"eyJ[\w-]+\.eyJ[\w-]+\.")
 
 # The locations that may hold a street address in every coordination mode, and why.
 ALLOWED_STREET_LOCATIONS = {
-    "order.events": "the record of the order",
+    "order.personal_data": "the record of the order",
     "order.order_view": "shown to the customer",
     "order.snapshots": "a cache of the order's events",
     "order.sagas": "input for the shipping step",

@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, literal_column, select, table
+from sqlalchemy import Exists, ScalarSelect, SQLColumnExpression, Text, column, exists, literal_column, select, table
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
@@ -194,6 +194,10 @@ class Coordinator:
         in_transaction = SAGAS.c.saga_id.between(transaction_id, transaction_id.concat("0"))
         is_parked = SAGAS.c.status == literal_column("'parked'")  # A literal, so that the partial index applies.
         return select(SAGAS.c.parked_reason).where(in_transaction, is_parked).limit(1).scalar_subquery()
+
+    def is_unfinished(self, saga_id: SQLColumnExpression[str] | str) -> Exists:
+        """Return a SQL expression that is true while a saga is running, waiting, compensating or parked."""
+        return exists().where(SAGAS.c.saga_id == saga_id, SAGAS.c.status != "ended")
 
     async def call(
         self,

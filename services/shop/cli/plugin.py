@@ -8,6 +8,7 @@ plugin = Plugin(
         "Run the platform": [Command("seed", "shop.cli.seed", "Load sample products and shipping carriers.")],
         "Use the services": [
             Command("order", "shop.cli.order", "Place, show, watch, list, ship and cancel orders."),
+            Command("customer", "shop.cli.customer", "Erase a customer's personal data."),
             Command("product", "shop.cli.catalogue", "Add, restock and list products."),
             Command("carrier", "shop.cli.catalogue", "Add and list carriers."),
         ],

@@ -55,6 +55,7 @@ _PARTICIPANT_INTERNAL = {
 _OWN_ORDER, _OWN_ACCOUNT = Rule("owner", "staff:orders"), Rule("owner", "staff:payments")
 _CATALOGUE, _PAYMENTS = Rule("user", "staff:catalogue"), Rule("user", "staff:payments")
 _CARRIERS, _DISPATCH = Rule("user", "staff:carriers"), Rule("user", "staff:dispatch")
+_CUSTOMERS, _OWN_ERASURE = Rule("user", "staff:customers"), Rule("owner", "staff:customers")
 _ORDERS = "shop.order.v1.OrderService"
 _INVENTORY, _PAYMENT = "shop.inventory.v1.InventoryService", "shop.payment.v1.PaymentService"
 _SHIPPING = "shop.shipping.v1.ShippingService"
@@ -69,18 +70,24 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
     **{(name, "gRPC"): _GRPC_TOOLS for name in PARTICIPANTS},
     **{(name, "internal gRPC"): _PARTICIPANT_INTERNAL for name in PARTICIPANTS},
     ("order", "HTTP"): {
-        **_HEALTH,
+        **_PARTICIPANT,
         "GET /v1/products/{sku}": ANYONE,
         **_allow(Rule("user"), "POST /v1/orders", "GET /v1/orders"),
         **_allow(_OWN_ORDER, *(f"GET /v1/orders/{{order_id}}{part}" for part in ("", "/history", "/timeline"))),
         "GET /v1/orders/{order_id}/events": _OWN_ORDER,
         "POST /v1/orders/{order_id}/cancel": _OWN_ORDER,
+        "DELETE /v1/customers/me": Rule("user"),
+        "POST /v1/erasures": _CUSTOMERS,
+        "GET /v1/erasures/{erasure_id}": _OWN_ERASURE,
     },
     ("order", "gRPC"): {
         **_GRPC_TOOLS,
         "shop.order.v1.ProductService/GetProduct": ANYONE,
         **_allow(Rule("user"), *_methods(_ORDERS, "PlaceOrder ListOrders")),
         **_allow(_OWN_ORDER, *_methods(_ORDERS, "GetOrder GetOrderHistory GetOrderTimeline WatchOrder CancelOrder")),
+        "shop.order.v1.ErasureService/EraseMe": Rule("user"),
+        "shop.order.v1.ErasureService/EraseCustomer": _CUSTOMERS,
+        "shop.order.v1.ErasureService/GetErasure": _OWN_ERASURE,
     },
     ("order", "admin HTTP"): {
         **_ADMIN,
@@ -96,6 +103,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
     },
     ("order", "internal gRPC"): {
         **_GRPC_TOOLS,
+        **_allow(NO_SERVICE, *_methods("dockyard.v1.ParticipantService", "Execute ExecuteBatch GetTrail")),
         **_allow(
             Rule("service", services=PARTICIPANTS),
             *_methods("dockyard.v1.CoordinatorService", "Resolve ListEnded ListRetained Wake"),

@@ -14,7 +14,8 @@ from tests.e2e.access.rules import RULES, Rule
 from tests.e2e.platform_client import PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector
 
-OWNER = "ada"
+# The matrix erases its users, so other tests do not use them.
+OWNER, STRANGER, STAFF_MEMBER = "owen", "stan", "gwen"
 SCOPES = sorted({"staff", *(rule.scope for rules in RULES.values() for rule in rules.values())} - {""})
 ALL_SCOPES = ("staff", "operator")
 
@@ -46,10 +47,10 @@ def list_credentials(platform: LocalPlatform, callee: str) -> Iterator[tuple[str
     yield "another key", Credential(bearer(other_token))
     yield "another key with our key id", Credential(bearer(f"{header}.{payload}.{other_token.split('.')[2]}"))
     yield "API key", Credential(psp_headers(platform), is_api_key=True)
-    for subject in (OWNER, "mallory", "order"):
+    for subject in (OWNER, STRANGER, "order"):
         yield f"customer {subject}", Credential(bearer(issue(subject)), subject)
     for scope in SCOPES:
-        yield f"scope {scope}", Credential(bearer(issue("grace", [scope])), "grace", scope)
+        yield f"scope {scope}", Credential(bearer(issue(STAFF_MEMBER, [scope])), STAFF_MEMBER, scope)
     for participant in platform.services["order"].peers:
         # Each side of a pair takes the shared secret for the other side's. No third service knows it.
         service = {"order": participant, participant: "order"}.get(callee, "")
@@ -78,7 +79,9 @@ def expected_refusal(rule: Rule, credential: Credential, listener: str) -> int |
 
 @pytest.fixture(scope="module")
 def ids(shop: PlatformClient) -> dict[str, str]:
-    return {"order_id": shop.place(customer=OWNER).json()["order_id"], "account_id": OWNER, "sku": "lamp"}
+    order_id = shop.place(customer=OWNER).json()["order_id"]
+    erasure_id = shop.post("order", "/v1/erasures", {"customer_id": OWNER}).json()["erasure_id"]
+    return {"order_id": order_id, "erasure_id": erasure_id, "account_id": OWNER, "sku": "lamp"}
 
 
 def test_every_listener_has_rules(platform: LocalPlatform) -> None:
@@ -101,7 +104,7 @@ def test_every_operation_allows_exactly_its_callers(
         for operation, send in operations.items():
             rule = rules[operation]
             # Most requests name a missing resource or have no body. Only those for an owner's resource must succeed.
-            allowed = {200, 201, 202} if rule.kind in {"owner", "anyone"} else {200, 201, 204, 400, 404, 409, 422, 429}
+            allowed = {200, 201, 202} | (set() if rule.kind in {"owner", "anyone"} else {204, 400, 404, 409, 422, 429})
             for name, credential in credentials.items():
                 refusal, status = expected_refusal(rule, credential, listener), send(credential.headers)
                 if status not in ({refusal} if refusal else allowed):

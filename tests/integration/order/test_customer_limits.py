@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from prometheus_client import REGISTRY
 
-from order.customers import has_unfinished_orders
+from order.customers import lock_customer
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
 from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
 from tests.conftest import DatabaseFactory
@@ -39,7 +39,7 @@ async def reject(orders: OrderHarness, order_id: str, reason: str, *, after_wait
 
 async def is_unfinished(orders: OrderHarness) -> bool:
     async with orders.service.transaction() as tx:
-        return await has_unfinished_orders(tx, "ada")
+        return bool((await lock_customer(tx, "ada")).open_orders)
 
 
 async def test_concurrent_orders_on_two_replicas_stop_exactly_at_the_limit(orders: OrderHarness) -> None:

@@ -101,7 +101,9 @@ class Order(_message.Message):
     @_builtins.property
     def total(self) -> _kernel_pb2.Money: ...
     @_builtins.property
-    def ship_to(self) -> _kernel_pb2.Address: ...
+    def ship_to(self) -> _kernel_pb2.Address:
+        """Unset if the customer has been erased."""
+
     @_builtins.property
     def placed_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property

@@ -1,0 +1,135 @@
+"""The order service's part in erasing a customer, and the requests that start and follow an erasure."""
+
+from dataclasses import dataclass
+
+from sqlalchemy import select, update
+
+from dockyard import ExternalCall, NotFoundError, PendingError, Transaction
+from dockyard.auth import current_caller
+from dockyard.erasure import ErasureRequest
+from order.customers import lock_customer
+from order.domain import OrderStatus
+from order.erasure_saga import (
+    AWAIT_ORDERS,
+    CARTS,
+    ERASURE,
+    ERASURE_ID_PREFIX,
+    WAIT_TIMEOUT,
+    CartOutcome,
+    EndedOrders,
+    ErasureInput,
+)
+from order.models import CustomerRow, Erasure, OrderRow
+from order.read_model import order_view
+from order.saga import sagas
+from order.schemas import ErasureOut
+from order.service import service
+from shop.customers import may_access
+from shop.erasure_events import CartsErased
+from shop.scopes import CUSTOMERS
+from shop.topics import ERASURES
+
+# With more orders, the requests of one saga would come near the size limit.
+ORDERS_PER_SAGA_MAX = 2000
+OPEN_ORDERS_SHOWN_MAX = 20
+POLL_INTERVAL_SECONDS = 0.25
+# A confirmed order still needs its address.
+IS_OPEN = OrderRow.status.in_([OrderStatus.PENDING.value, OrderStatus.CONFIRMED.value])
+
+service.publishes(ERASURES)
+
+
+@dataclass(frozen=True, slots=True)
+class EraseCustomer:
+    customer_id: str
+    requested_by: str
+
+
+@dataclass(frozen=True, slots=True)
+class StartedErasure:
+    erasure_id: str
+
+
+async def erase(customer_id: str, wait_seconds: float) -> ErasureOut:
+    """Start a customer's erasure unless one is in progress, and return it as `get_erasure` does."""
+    started = await start_erasure(EraseCustomer(customer_id, current_caller().subject))
+    return await get_erasure(started.erasure_id, wait_seconds)
+
+
+@service.command(ordering_key=lambda request: request.customer_id)
+async def start_erasure(tx: Transaction, request: EraseCustomer) -> StartedErasure:
+    """Stop the customer's new orders, and start the saga. If it has started before, it checks the orders again."""
+    if running_id := (await lock_customer(tx, request.customer_id)).erasure_id:
+        running = await tx.session.get_one(Erasure, running_id)
+        if await tx.session.scalar(select(sagas.is_unfinished(running.saga_id))):
+            await await_open_orders.refresh(tx, running.saga_id)
+            return StartedErasure(running_id)
+    erasure_id = tx.new_id(ERASURE_ID_PREFIX)
+    tx.session.add(
+        Erasure(
+            erasure_id=erasure_id,
+            saga_id=erasure_id,
+            customer_id=request.customer_id,
+            requested_by=request.requested_by,
+            requested_at=tx.now,
+        )
+    )
+    await tx.session.execute(
+        update(CustomerRow).filter_by(customer_id=request.customer_id).values(erasure_id=erasure_id)
+    )
+    sagas.start(tx, ERASURE, erasure_id, ErasureInput(erasure_id, request.customer_id))
+    return StartedErasure(erasure_id)
+
+
+async def get_erasure(erasure_id: str, wait_seconds: float = 0.0) -> ErasureOut:
+    """Return an erasure. Wait up to `wait_seconds` for it to end, unless it waits for open orders.
+
+    Raises:
+        NotFoundError: If the erasure is missing, or the caller may not access it.
+    """
+    clock = service.context.clock
+    deadline = clock.monotonic() + wait_seconds
+    while True:
+        erasure = await _load_erasure(erasure_id)
+        if erasure.status != "in-progress" or erasure.open_order_ids or clock.monotonic() >= deadline:
+            return erasure
+        await clock.sleep(POLL_INTERVAL_SECONDS)
+
+
+async def _load_erasure(erasure_id: str) -> ErasureOut:
+    await order_view.catch_up()
+    async with service.session() as session:
+        query = select(Erasure, sagas.is_unfinished(Erasure.saga_id)).filter_by(erasure_id=erasure_id)
+        row = (await session.execute(query)).first()
+        if row is None or not may_access(row[0].customer_id, CUSTOMERS):
+            raise NotFoundError(f"erasure {erasure_id} not found")
+        erasure, is_unfinished = row
+        status = "completed" if erasure.completed_at else "in-progress" if is_unfinished else "failed"
+        open_orders = select(OrderRow.order_id).filter_by(customer_id=erasure.customer_id).where(IS_OPEN)
+        open_ids = await session.scalars(open_orders.limit(OPEN_ORDERS_SHOWN_MAX)) if status == "in-progress" else ()
+        return ErasureOut.model_validate({**vars(erasure), "status": status, "open_order_ids": [*open_ids]})
+
+
+@service.external_action(AWAIT_ORDERS)
+async def await_open_orders(call: ExternalCall, request: ErasureInput) -> EndedOrders:
+    """Return the ids of the customer's orders once all of them are shipped, rejected or cancelled."""
+    await order_view.catch_up()
+    orders = select(OrderRow.order_id).filter_by(customer_id=request.customer_id)
+    page = orders.where(OrderRow.order_id > request.after_order_id).order_by(OrderRow.order_id)
+    async with service.session() as session:
+        if await session.scalar(select(order_view.is_quarantined())):
+            raise PendingError("the read model of orders has quarantined streams", timeout=WAIT_TIMEOUT)
+        if await session.scalar(orders.where(IS_OPEN).limit(1)):
+            raise PendingError("the customer has open orders", timeout=WAIT_TIMEOUT)
+        order_ids = tuple(await session.scalars(page.limit(ORDERS_PER_SAGA_MAX + 1)))
+    return EndedOrders(order_ids[:ORDERS_PER_SAGA_MAX], has_more=len(order_ids) > ORDERS_PER_SAGA_MAX)
+
+
+@service.erasure()
+async def erase_addresses(tx: Transaction, request: ErasureRequest) -> None:
+    await tx.session.execute(update(OrderRow).where(OrderRow.order_id.in_(request.related_ids)).values(ship_to=None))
+
+
+@service.subscribe(ERASURES, CartsErased)
+async def on_carts_erased(tx: Transaction, event: CartsErased) -> None:
+    await sagas.signal(tx, tx.id, CARTS, CartOutcome(is_erased=True))

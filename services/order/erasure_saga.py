@@ -1,0 +1,87 @@
+"""The saga that erases a customer: it waits for their open orders, and then calls every service. See ADR 79.
+
+No step can be compensated, so the first one is the pivot. A step that fails, or waits for 30 days, parks the saga.
+"""
+
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+from sqlalchemy import update
+
+from dockyard import Action, RejectedError, Saga, SagaRun, Transaction
+from dockyard.erasure import ErasureRequest, erase_action
+from order.models import CustomerRow, Erasure
+from shop.checkout_steps import PARTICIPANTS
+from shop.erasure_events import CartErasureRequested
+from shop.topics import ERASURES
+
+ERASURE_ID_PREFIX = "era"
+WAIT_TIMEOUT = timedelta(days=30)
+
+
+@dataclass(frozen=True)
+class ErasureInput:
+    """The input of one saga, which covers the customer's orders after `after_order_id`, up to a limit."""
+
+    erasure_id: str
+    customer_id: str
+    after_order_id: str = ""
+
+
+@dataclass(frozen=True)
+class EndedOrders:
+    order_ids: tuple[str, ...]
+    has_more: bool
+
+
+@dataclass(frozen=True)
+class CartOutcome:
+    is_erased: bool
+
+
+AWAIT_ORDERS = Action(
+    "order",
+    "await-open-orders",
+    request=ErasureInput,
+    result=EndedOrders,
+    describe=lambda ended: f"{len(ended.order_ids)} orders",
+)
+
+ERASURE = Saga("erasure", input=ErasureInput, first_step="request-erasure")
+ENDED_ORDERS = ERASURE.step(AWAIT_ORDERS, lambda run: run.input, pivot=True)
+
+
+def _build_request(run: SagaRun[ErasureInput]) -> ErasureRequest:
+    return ErasureRequest(run.input.customer_id, run[ENDED_ORDERS].order_ids)
+
+
+# The address travels in this order. The earlier services also receive the events of the later ones, and may have made
+# a dead letter of one after their own turn.
+_SERVICES = ("order", *PARTICIPANTS)
+ERASED = [ERASURE.step(erase_action(name), _build_request, name=f"erase-in-{name}") for name in _SERVICES]
+for _name in _SERVICES[:-2]:
+    ERASURE.step(erase_action(_name), _build_request, name=f"erase-again-in-{_name}")
+
+
+@ERASURE.local()
+async def request_cart_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
+    tx.publish(ERASURES, CartErasureRequested(run.input.customer_id), key=run.id)
+
+
+CARTS = ERASURE.wait("erase-carts", signal=CartOutcome, timeout=WAIT_TIMEOUT, default=CartOutcome(is_erased=False))
+
+
+@ERASURE.local()
+async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
+    """Let the customer order again, or start the saga for their next orders."""
+    from order.saga import sagas  # noqa: PLC0415  (the coordinator is declared after its sagas)
+
+    if not run[CARTS].is_erased:
+        raise RejectedError("the cart service did not respond; close this saga, and request the erasure again")
+    erasure, ended = await tx.session.get_one(Erasure, run.input.erasure_id), run[ENDED_ORDERS]
+    if ended.has_more:
+        erasure.saga_id = tx.new_id(ERASURE_ID_PREFIX)
+        sagas.start(tx, ERASURE, erasure.saga_id, replace(run.input, after_order_id=ended.order_ids[-1]))
+        return
+    erasure.completed_at, erasure.plain_events = tx.now, sum(run[step].plain_events for step in ERASED)
+    await tx.session.execute(update(CustomerRow).filter_by(customer_id=erasure.customer_id).values(erasure_id=None))

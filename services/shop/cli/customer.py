@@ -1,0 +1,77 @@
+"""The `dockyard customer` commands, with which staff erase a customer's personal data."""
+
+import sys
+from collections.abc import Mapping
+from typing import Annotated, Any
+from urllib.parse import quote
+
+import typer
+
+from dockyard_cli import (
+    EXIT_FAILED,
+    EXIT_PENDING,
+    REQUEST_TIMEOUT_SECONDS,
+    HomeOption,
+    JsonOption,
+    PlainTextLine,
+    exit_codes_help,
+    print_result,
+    request_json,
+)
+from shop.cli.options import sign_in
+from shop.cli.order import OrderUrlOption, WaitOption
+from shop.scopes import CUSTOMERS
+
+EXIT_CODES = {"completed": 0, "in-progress": EXIT_PENDING, "failed": EXIT_FAILED}
+
+
+def register(app: typer.Typer) -> None:
+    customers = typer.Typer(help="Erase a customer's personal data.", no_args_is_help=True)
+    epilog = exit_codes_help("the erasure has failed", pending="still in progress")
+    customers.command(epilog=epilog)(erase)
+    customers.command(epilog=epilog)(erasure)
+    app.add_typer(customers, name="customer")
+
+
+def erase(
+    home: HomeOption,
+    customer_id: Annotated[str, typer.Argument(help="The customer's id, which is the subject of their tokens.")],
+    wait: WaitOption = 60,
+    url: OrderUrlOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Erase a customer's addresses, account name and carts. This cannot be undone.
+
+    The erasure waits until the customer's orders are shipped, rejected or cancelled. They cannot order meanwhile.
+    """
+    client = sign_in(home, "order", scope=CUSTOMERS, url=url)
+    headers, body = {**client.auth_headers, "Prefer": f"wait={wait}"}, {"customer_id": customer_id}
+    timeout_seconds = wait + REQUEST_TIMEOUT_SECONDS
+    _report(request_json(client.url, "POST", "/v1/erasures", timeout_seconds, json=body, headers=headers), as_json)
+
+
+def erasure(
+    home: HomeOption,
+    erasure_id: Annotated[str, typer.Argument(help="The id that `dockyard customer erase` has printed.")],
+    url: OrderUrlOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Show the state of an erasure."""
+    client = sign_in(home, "order", scope=CUSTOMERS, url=url)
+    _report(client.request("GET", f"/v1/erasures/{quote(erasure_id, safe='')}"), as_json)
+
+
+def _report(result: Mapping[str, Any], as_json: bool) -> None:
+    print_result(result, as_json, lambda: PlainTextLine(_describe(result)))
+    sys.exit(EXIT_CODES[result["status"]])
+
+
+def _describe(result: Mapping[str, Any]) -> str:
+    summary = f"{result['erasure_id']} of {result['customer_id']}: {result['status']}"
+    if result["open_order_ids"]:
+        return f"{summary}, until these orders are shipped or cancelled: {', '.join(result['open_order_ids'])}"
+    if result["status"] != "completed":
+        return f"{summary}; `dockyard tx show {result['erasure_id']}` has the steps"
+    if result["plain_events"]:
+        return f"{summary}, but {result['plain_events']} older events keep an address; see docs/data-retention.md"
+    return summary
