@@ -200,7 +200,7 @@ def test_a_customer_with_many_orders_takes_several_sagas(shop: PlatformClient, s
     copy = f"""
         INSERT INTO order_view SELECT (jsonb_populate_record(order_view, jsonb_build_object('order_id', 'a' || n))).*
           FROM order_view, generate_series(1, 2000) AS n WHERE customer_id = '{ada.id}'
-    """
+    """  # noqa: S608  (the test's own id)
     ada.ship(ada.place(ORCHESTRATED)["order_id"])
     system.wait_until_settled()
     run_sql(shop.platform, "order", copy)

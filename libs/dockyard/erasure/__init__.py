@@ -23,7 +23,7 @@ async def erase_traveller(tx: Transaction, request: ErasureRequest) -> None:
 
 forget = Saga("forget-traveller", input=ErasureRequest)
 forget.step(erase_action("trips"), lambda run: run.input, pivot=True)
-forget.step(erase_action("hotels"), lambda run: run.input)
+forget.step(erase_action("hotels"), lambda run: run.input, name="erase-in-hotels")
 ```
 
 Call the services in the direction in which messages carry the data. If a service subscribes to such messages from a

@@ -556,8 +556,8 @@ class Service(Generic[S]):
 
         Args:
             of: The aggregate class, or classes, whose events the handler gets.
-            tables: All SQLAlchemy models or tables that the handler writes. Nothing else may write them, because a
-                rebuild replaces them.
+            tables: All SQLAlchemy models or tables that the handler writes. Only an erasure may write them too,
+                because a rebuild replaces them.
             name: The name of the checkpoint. Defaults to the function's name. A new name starts from the first event.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
         """

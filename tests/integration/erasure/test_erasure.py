@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ import pytest_asyncio
 from dockyard import Aggregate, PendingError, Saga, Service, event
 from dockyard.erasure import ErasureRequest, ErasureResult, erase_action, older_data
 from dockyard.errors import StartupError
+from examples.how_to import erasure as guide
 from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (
     ANSWER,
@@ -38,6 +40,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 # An id that JSON escapes, and another that contains it.
 ADA, GRACE = 'a"\\dä', 'a"\\dä2'
 ALL_HANDLED = "SELECT WHERE NOT EXISTS (TABLE deferred_messages) AND NOT EXISTS (TABLE durable_timers)"
+RETENTION_PAGE = Path(__file__).parents[3] / "docs/data-retention.md"
 OPERATOR_REASON = {"justification": "a test", "evidence": "a test"}
 
 
@@ -246,6 +249,11 @@ async def test_data_from_before_the_mark_reads_as_erased_and_is_reported(
         assert (await test.try_erase(ADA), await test.places(ADA)) == (ErasureResult(plain_events=1), {"events"})
         assert [(await club.members.get(name)).email for name in (ADA, GRACE)] == [None, address_of(GRACE)]
 
+        await running.rows("GRANT UPDATE ON events TO CURRENT_USER")
+        await running.rows(RETENTION_PAGE.read_text().partition("```sql\n")[2].partition("```")[0])
+        assert (await test.try_erase(ADA), await test.places(ADA)) == (ErasureResult(plain_events=0), set())
+        assert "events" in await test.places(GRACE)
+
 
 class FragileMember(Aggregate, events=[EmailChanged]):
     def apply(self, event: Any) -> None:
@@ -273,3 +281,16 @@ async def test_a_service_must_be_able_to_erase_what_it_stores(url: str) -> None:
     with pytest.raises(StartupError, match=r"GuestsInvited.*call `service.erasure\(\)`"):
         async with run_service(service, url):
             pass
+
+
+async def test_the_guide_erases_a_reader(make_database: DatabaseFactory) -> None:
+    url = await make_database("library", seed_sql=["CREATE TABLE readers (reader_id text PRIMARY KEY, email text)"])
+    async with run_service(guide.service, url, background_tasks=True, lease_seconds=30) as running:
+        async with guide.service.transaction() as tx:
+            tx.add(reader := guide.Reader("ada"))
+            reader.record(guide.ReaderJoined("ada", address_of("ada")))
+        await guide.reader_list.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        assert await tables_with(url, address_of("ada")) == {"personal_data", "readers"}
+        await guide.forget_reader(ErasureRequest("ada"))
+        await until(lambda: running.rows("SELECT FROM sagas WHERE outcome = 'completed'"))
+        assert (await tables_with(url, address_of("ada")), (await guide.readers.get("ada")).email) == (set(), None)

@@ -1,0 +1,43 @@
+"""Deliberate bugs in the erasure of personal data, for mutation testing."""
+
+from tests.mutants.mutant import Mutant
+
+ERASER, TESTS = "libs/dockyard/erasure/eraser.py", "tests/integration/erasure/test_erasure.py"
+
+MUTANTS = (
+    Mutant(
+        "an erasure does not wait for a projection that has read the data",
+        ERASER,
+        "while await connection.scalar(HAS_OLDER_TRANSACTION, erased):",
+        "while False:",
+        (f"{TESTS}::test_a_projection_that_has_read_the_data_cannot_write_it_afterwards",),
+    ),
+    Mutant(
+        "an erasure ends while a replica remembers the aggregate",
+        ERASER,
+        "await clock.sleep(2 * RECENT_SECONDS)",
+        "pass",
+        (f"{TESTS}::test_no_replica_answers_from_memory_after_an_erasure",),
+    ),
+    Mutant(
+        "an erasure misses an event that a running handler has copied the data to",
+        ERASER,
+        "if await connection.scalar(HAS_VALUES, subject):",
+        "if False:",
+        (f"{TESTS}::test_a_handler_that_has_read_the_data_cannot_store_it_again",),
+    ),
+    Mutant(
+        "an erasure keeps the snapshots",
+        ERASER,
+        "await connection.execute(DELETE_SNAPSHOTS, subject)",
+        "pass",
+        (f"{TESTS}::test_aggregates_snapshots_caches_and_rebuilds_read_the_field_as_erased",),
+    ),
+    Mutant(
+        "an erasure overwrites the data of other subjects in a message",
+        "libs/dockyard/erasure/work_tables.py",
+        "for value in values if value.subject == subject]",
+        "for value in values]",
+        (f"{TESTS}::test_messages_dead_letters_and_timers_lose_the_fields",),
+    ),
+)
