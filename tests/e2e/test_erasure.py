@@ -4,7 +4,7 @@ import asyncio
 import json
 import secrets
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -27,9 +27,12 @@ from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.running_service import rows
 from tests.shop_system import SHOP
 from tests.stored_text import keys_with, tables_with
+from tests.temp_databases import change_schema
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("erasure")
+
+OPERATOR_REASON: dict[str, Any] = {"justification": "a test", "evidence": "the order has no shipment"}
 
 
 @dataclass
@@ -109,26 +112,39 @@ def run_sql(platform: LocalPlatform, service: str, statement: str) -> list[tuple
     return asyncio.run(rows(platform.database_urls[service], statement))
 
 
-@contextmanager
-def failing_shipments(platform: LocalPlatform) -> Iterator[None]:
-    """Make each booking violate a constraint. PostgreSQL's error then quotes the row, with its address."""
-    run_sql(platform, "shipping", "ALTER TABLE shipments ADD CONSTRAINT broken CHECK (false) NOT VALID")
-    yield
-    run_sql(platform, "shipping", "ALTER TABLE shipments DROP CONSTRAINT broken")
+def list_dead_letters(system: RunningSystem) -> dict[str, str]:
+    """Return the id of each of shipping's dead letters, by its order."""
+    messages = system.http("shipping", admin=True).get("/v1/messages", params={"state": "dead-lettered"}).json()
+    return {message["subject"]: message["message_id"] for message in messages["messages"]}
 
 
-def place_failing_orders(customer: Customer) -> None:
-    """Leave a dead letter with the address, and a saga log with the failed attempts."""
-    shop = customer.shop
-    with failing_shipments(shop.platform):
-        order_ids = [customer.place(mode, wait=0)["order_id"] for mode in (ORCHESTRATED, CHOREOGRAPHED)]
+def skip_dead_letter(system: RunningSystem, order_id: str) -> None:
+    path = f"/v1/messages/{list_dead_letters(system)[order_id]}/skip"
+    system.http("shipping", admin=True).post(path, json=OPERATOR_REASON).raise_for_status()
 
-        def has_dead_letter() -> None:
-            assert run_sql(shop.platform, "shipping", "SELECT FROM deferred_messages WHERE parked")
 
-        eventually(has_dead_letter)
-        for order_id in order_ids:
-            customer.cancel(order_id)
+def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
+    """Leave the address in a dead letter, whose order is returned, and in the record of a skipped one.
+
+    The bookings violate a constraint, so PostgreSQL's errors quote the address too.
+    """
+    asyncio.run(
+        change_schema(system.platform, "shipping", "ALTER TABLE shipments ADD CONSTRAINT no CHECK (false) NOT VALID")
+    )
+    modes = (ORCHESTRATED, CHOREOGRAPHED, CHOREOGRAPHED)
+    retried, skipped, closed = (customer.place(mode, wait=0)["order_id"] for mode in modes)
+
+    def has_dead_letters() -> None:
+        assert list_dead_letters(system).keys() == {skipped, closed}
+
+    eventually(has_dead_letters)
+    skip_dead_letter(system, skipped)
+    for order_id in (retried, skipped):
+        customer.cancel(order_id)
+    for action, body in (("compensate", {"justification": "a test"}), ("close", OPERATOR_REASON | {"force": True})):
+        system.http("order", admin=True).post(f"/v1/transactions/{closed}/{action}", json=body).raise_for_status()
+    asyncio.run(change_schema(system.platform, "shipping", "ALTER TABLE shipments DROP CONSTRAINT no"))
+    return closed
 
 
 def test_an_erased_customer_is_nowhere_and_others_are_untouched(
@@ -141,11 +157,11 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     cancelled, *shipped = [ada.place(mode, key=mode)["order_id"] for mode in COORDINATIONS]
     assert ada.place(ORCHESTRATED, card="tok_declined")["status"] == "rejected"
     assert ada.place(CHOREOGRAPHED, lines={"unknown": 1})["status"] == "rejected"
-    place_failing_orders(ada)
+    dead_lettered = place_failing_orders(ada, system)
     for order_id in shipped:
         ada.ship(order_id)
     tables = {"order.personal_data", "order.order_view", "shipping.shipments", "payment.accounts", "cart.carts"}
-    assert ada.places() >= tables | {"shipping.deferred_messages"}
+    assert ada.places() >= tables | {"shipping.deferred_messages", "shipping.message_actions"}
 
     erasure = ada.erase()
     assert (erasure["status"], erasure["open_order_ids"]) == ("in-progress", [cancelled])
@@ -158,15 +174,12 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     assert ada.place(ORCHESTRATED, key=ORCHESTRATED)["ship_to"] is None  # A replay.
     assert dockyard(shop.platform, "rebuild-projection", "order").returncode == 0
     orders = shop.get("order", "/v1/orders", **shop.user(ada.id)).json()["orders"]
-    assert [order["ship_to"] for order in orders] == [None] * (len(COORDINATIONS) + 4)
+    assert [order["ship_to"] for order in orders] == [None] * (len(COORDINATIONS) + 5)
     for path in ("orders/{}?as_of=1", "orders/{}/history", "orders/{}/timeline"):
         assert ada.marker not in shop.get("order", f"/v1/{path.format(cancelled)}").raise_for_status().text
     assert shop.get("order", f"/v1/orders/{kept['order_id']}").json() == kept and grace.places() >= tables
 
-    admin = system.http("shipping", admin=True)
-    (letter,) = admin.get("/v1/messages", params={"state": "dead-lettered"}).json()["messages"]
-    reason = {"justification": "the order was cancelled", "evidence": "it has no shipment"}
-    admin.post(f"/v1/messages/{letter['message_id']}/skip", json=reason).raise_for_status()
+    skip_dead_letter(system, dead_lettered)
     assert system.audit(allow_warnings=True).violations == []
     assert shop.place(customer=ada.id).json()["status"] == "confirmed"
     for name in SERVICE_NAMES:
