@@ -124,7 +124,7 @@ def skip_dead_letter(system: RunningSystem, order_id: str) -> None:
 
 
 def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
-    """Leave the address in a dead letter, whose order is returned, and in the record of a skipped one.
+    """Leave the address in a dead letter, whose order is returned, and skip another one.
 
     The bookings violate a constraint, so PostgreSQL's errors quote the address too.
     """
@@ -161,7 +161,7 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     for order_id in shipped:
         ada.ship(order_id)
     tables = {"order.personal_data", "order.order_view", "shipping.shipments", "payment.accounts", "cart.carts"}
-    assert ada.places() >= tables | {"shipping.deferred_messages", "shipping.message_actions"}
+    assert ada.places() >= tables | {"shipping.deferred_messages"}
 
     erasure = ada.erase()
     assert (erasure["status"], erasure["open_order_ids"]) == ("in-progress", [cancelled])

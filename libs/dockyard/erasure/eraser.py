@@ -137,11 +137,10 @@ class Eraser:
 
     async def _erase_unfinished_work(self, subject: str) -> None:
         """Go through the tables in the order in which a payload can move from one to the next."""
-        messages, timers = _marked(self._types.messages), _marked(self._types.timers)
+        messages = _marked(self._types.messages)
         for table, types in (
             (work_tables.DEFERRED_MESSAGES, messages),
-            (work_tables.TIMERS, timers),
-            (work_tables.MESSAGE_ACTIONS, messages | timers),
+            (work_tables.TIMERS, _marked(self._types.timers)),
             (work_tables.SAGAS, _marked(self._types.sagas)),
             (work_tables.EXTERNAL_CALLS, _marked(self._types.external_calls)),
             (work_tables.DEFERRED_EVENTS, messages),

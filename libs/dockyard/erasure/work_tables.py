@@ -50,10 +50,6 @@ TIMERS = WorkTable(
          WHERE timer_id = :id
     """,
 )
-MESSAGE_ACTIONS = WorkTable(
-    "SELECT action_id AS id, message->>'type' AS type, message->>'subject' AS key, data FROM message_actions",
-    overwrite="UPDATE message_actions SET data = :data WHERE action_id = :id",
-)
 # A repeated command or call must be the same as the first.
 SAGAS = WorkTable(
     """

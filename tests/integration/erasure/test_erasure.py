@@ -191,7 +191,7 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
             (await running.admin_http.post(path, json=OPERATOR_REASON, headers=headers)).raise_for_status()
 
         await act("skip", "skipped")
-        assert await test.places(ADA) >= {"deferred_messages", "message_actions"}
+        assert "deferred_messages" in await test.places(ADA)
         await test.erase(ADA)
         assert (await test.places(ADA), keys_with(clean_redis, address_of(ADA))) == (set(), set())
 

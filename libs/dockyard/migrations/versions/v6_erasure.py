@@ -32,6 +32,8 @@ PERSONAL_DATA = (
         RETURN data;
     END $$
     """,
+    # Earlier releases kept a copy of each retried or skipped message in this log, which is never purged.
+    "UPDATE message_actions SET data = '', message = message - 'error'",
     # See `dockyard.erasure.older_data`.
     'CREATE TABLE personal_data_searches (marks text COLLATE "C" PRIMARY KEY, reached text COLLATE "C" NOT NULL)',
 )
