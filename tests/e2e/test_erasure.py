@@ -128,6 +128,7 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
 
     The bookings violate a constraint, so PostgreSQL's errors quote the address too.
     """
+    system.wait_until_settled()
     asyncio.run(
         change_schema(system.platform, "shipping", "ALTER TABLE shipments ADD CONSTRAINT no CHECK (false) NOT VALID")
     )
@@ -141,8 +142,10 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     skip_dead_letter(system, skipped)
     for order_id in (retried, skipped):
         customer.cancel(order_id)
-    for action, body in (("compensate", {"justification": "a test"}), ("close", OPERATOR_REASON | {"force": True})):
-        system.http("order", admin=True).post(f"/v1/transactions/{closed}/{action}", json=body).raise_for_status()
+    admin = system.http("order", admin=True)
+    admin.post(f"/v1/transactions/{closed}/compensate", json={"justification": "a test"}).raise_for_status()
+    run_sql(system.platform, "order", "UPDATE tracked_choreographies SET status = 'parked' WHERE status = 'aborted'")
+    admin.post(f"/v1/transactions/{closed}/close", json=OPERATOR_REASON | {"force": True}).raise_for_status()
     asyncio.run(change_schema(system.platform, "shipping", "ALTER TABLE shipments DROP CONSTRAINT no"))
     return closed
 
