@@ -125,6 +125,7 @@ services:
       - --max_connections=212
       # Two-phase commit needs one per participant for each transaction in flight.
       - --max_prepared_transactions=256
+      - --log_error_verbosity=terse
       - --shared_buffers=128MB
       # Query plans do not depend on detailed statistics, and collecting them takes seconds of CPU time.
       - --random_page_cost=1.1

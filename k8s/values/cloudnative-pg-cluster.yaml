@@ -26,3 +26,5 @@ spec:
       max_connections: "420"
       # Two-phase commit needs one per participant for each transaction in flight.
       max_prepared_transactions: "256"
+      # The details of an error quote rows, which may hold personal data.
+      log_error_verbosity: terse

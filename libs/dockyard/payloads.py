@@ -1,5 +1,6 @@
 """Serialisation of requests, results, saga inputs, events and snapshots. A value arrives unchanged, or is refused."""
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
@@ -23,6 +24,12 @@ PAYLOAD_BYTES_MAX = 256 * 1024
 # The limit for one value in the saga log. It is higher because a protobuf message grows when it is converted to JSON.
 SAGA_VALUE_BYTES_MAX = 1024 * 1024
 ERROR_TEXT_LENGTH_MAX = 1000
+# A value may have line breaks, so the match ends only at SQLAlchemy's next section or at the end of the exception.
+QUOTED_VALUES = re.compile(
+    r"(DETAIL:  Failing row contains |DETAIL:  Key |invalid input for query argument \$\d+: ).*?"
+    r"(?=\n\[SQL: |\n\nThe above exception|\n\nDuring handling|\Z)",
+    re.DOTALL,
+)
 PLAIN_TYPES = {str, int, bool, float, NoneType}
 # The protobuf messages whose JSON keys are not the names of their fields.
 FREE_FORM_MESSAGES = {f"google.protobuf.{name}" for name in ("Any", "Struct", "Value", "ListValue")}
@@ -261,6 +268,16 @@ def to_safe_text(value: object, length_max: int = ERROR_TEXT_LENGTH_MAX) -> str:
     """
     text = str(value)[: length_max + 1].encode(errors="backslashreplace").decode().replace("\0", r"\0")
     return text if len(text) <= length_max else text[: length_max - 3] + "..."
+
+
+def hide_quoted_values(error_text: str) -> str:
+    """Remove the column values that PostgreSQL and asyncpg quote in their errors. They may be personal data."""
+    return QUOTED_VALUES.sub(r"\1[values hidden]", error_text)
+
+
+def describe_exception(error: BaseException) -> str:
+    """Return an exception's type and text for a record that is stored, without the column values that it may quote."""
+    return hide_quoted_values(f"{type(error).__name__}: {error}")
 
 
 def contains_nul(value: Any) -> bool:

@@ -79,8 +79,8 @@ async def order_matches(order_id: str, items: Mapping[str, int], checkout: Check
 
 def _to_error(response: httpx.Response) -> DockyardError:
     code, message = "", f"the order service responded with {response.status_code}; repeat the request"
-    if response.status_code == 429 and response.headers.get("Content-Type") == "application/problem+json":
-        # The customer needs to know which limit applies.
+    if response.status_code in {409, 429} and response.headers.get("Content-Type") == "application/problem+json":
+        # The customer needs to know which limit applies, or that their data is being erased.
         code, message = response.json()["code"], response.json()["detail"]
     delay = response.headers.get("Retry-After", "")
     error_class = ERRORS.get(response.status_code, InDoubtError)

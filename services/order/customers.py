@@ -120,9 +120,9 @@ async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None
     locked = _get_locked(tx)
     if missing := [*{*customer_ids} - locked.keys()]:
         for row in await tx.connection.execute(LOCK_CUSTOMERS, {"customer_ids": missing}):
-            if row["customer_id"] not in locked:
-                locked[row["customer_id"]] = Customer(row["customer_id"], row["erasure_id"], {}, row["failure_expiries"])
-            _count_order(locked[row["customer_id"]], row)
+            if (key := row["customer_id"]) not in locked:
+                locked[key] = Customer(key, row["erasure_id"], failure_expiries=row["failure_expiries"])
+            _count_order(locked[key], row)
 
 
 async def lock_customer(tx: Transaction, customer_id: str) -> Customer:

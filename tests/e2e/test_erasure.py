@@ -175,7 +175,7 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     assert ada.places() == set()
 
     assert ada.place(ORCHESTRATED, key=ORCHESTRATED)["ship_to"] is None  # A replay.
-    assert dockyard(shop.platform, "rebuild-projection", "order").returncode == 0
+    assert dockyard(shop.platform, "rebuild-projection", "order_view").returncode == 0
     orders = shop.get("order", "/v1/orders", **shop.user(ada.id)).json()["orders"]
     assert [order["ship_to"] for order in orders] == [None] * (len(COORDINATIONS) + 5)
     for path in ("orders/{}?as_of=1", "orders/{}/history", "orders/{}/timeline"):

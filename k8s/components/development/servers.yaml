@@ -33,6 +33,7 @@ spec:
             - --max_connections=404
             # Two-phase commit needs one per participant for each transaction in flight.
             - --max_prepared_transactions=256
+            - --log_error_verbosity=terse
             - --shared_buffers=128MB
             # Query plans do not depend on detailed statistics, and collecting them takes seconds of CPU time.
             - --random_page_cost=1.1

@@ -18,7 +18,7 @@ from dockyard.db.errors import DATABASE_ERRORS, sqlstate, translate_errors
 from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
-from dockyard.payloads import to_safe_text
+from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.telemetry.logs import get_logger
 
 # One transaction applies at most this many events.
@@ -213,7 +213,7 @@ class ProjectionUpdater:
         if error is not None:
             extra = {"projection": self._name, "stream_id": stream_id}
             log.error("projection quarantined a stream", extra=extra, exc_info=error)
-            reason = to_safe_text(f"{type(error).__name__}: {error}", REASON_LENGTH_MAX)
+            reason = to_safe_text(describe_exception(error), REASON_LENGTH_MAX)
             params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
             await connection.execute(QUARANTINE_STREAM, {"name": self._name, **params})
         return error is None

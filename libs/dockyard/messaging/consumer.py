@@ -24,6 +24,7 @@ from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.stream_partitioning import subscribed_streams, topic_of
 from dockyard.messaging.topics import Topic
 from dockyard.messaging.tracing import process_spans
+from dockyard.payloads import describe_exception
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.retry_loop import retry_forever
@@ -199,7 +200,7 @@ class Consumer:
                 except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
                     # If the database is unavailable this fails too, and the same messages are read again.
                     self._log_deferral(traced, error)
-                    await self._defer(traced, _format_error(error))
+                    await self._defer(traced, describe_exception(error))
         except AlreadyConsumedError:
             return False
         return True
@@ -230,7 +231,7 @@ class Consumer:
             if connection.is_closed:
                 raise
             self._log_deferral(deliveries, error)
-            await RetryQueue(connection, self._group).add(deliveries, _format_error(error))
+            await RetryQueue(connection, self._group).add(deliveries, describe_exception(error))
             return self.redelivery.wake
 
     async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
@@ -345,10 +346,6 @@ class Consumer:
             extra={"group": self._group, "stream": stream, "after": after, "upto": upto},
         )
         return True
-
-
-def _format_error(error: Exception) -> str:
-    return f"{type(error).__name__}: {error}"
 
 
 def split_at_gaps(

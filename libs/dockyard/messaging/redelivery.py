@@ -20,6 +20,7 @@ from dockyard.errors import (
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.tracing import process_spans
+from dockyard.payloads import describe_exception
 from dockyard.runtime import lag_registry
 from dockyard.runtime.clock import Clock
 from dockyard.telemetry import metrics
@@ -174,7 +175,7 @@ class RedeliveryWorker:
     async def _record_failure(self, row_id: int, error: Exception) -> None:
         async with self._database.transaction() as connection:
             retry_queue = RetryQueue(connection, self._group)
-            dead_lettered = await retry_queue.record_failure(row_id, f"{type(error).__name__}: {error}", FAILURES_MAX)
+            dead_lettered = await retry_queue.record_failure(row_id, describe_exception(error), FAILURES_MAX)
         if dead_lettered:
             log.error(
                 "redelivery dead-lettered a message", extra={"group": self._group, "message_id": row_id}, exc_info=error

@@ -31,8 +31,8 @@ from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
 from dockyard.saga.log import ENDED, PARKED, RUNNING, WAITING, SagaInstance, StoredSaga
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
-from dockyard.saga.resumption import resume_periodically
 from dockyard.saga.remote_participant import open_participant
+from dockyard.saga.resumption import resume_periodically
 from dockyard.saga.retention import saga_purge
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.state_machine import COMPENSATED, SagaState, fold

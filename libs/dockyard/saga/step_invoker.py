@@ -25,7 +25,7 @@ from dockyard.errors import (
     UnknownContractError,
 )
 from dockyard.execution.barrier import Operation
-from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, to_safe_text
+from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
@@ -280,7 +280,7 @@ class StepInvoker:
             log.exception(
                 "saga step raised an unexpected error", extra={"saga_id": context.saga_id, "step": context.step}
             )
-            raise InDoubtError(f"{type(error).__name__}: {error}", code="internal") from error
+            raise InDoubtError(describe_exception(error), code="internal") from error
 
     def build_context(
         self, instance: SagaInstance, saga: SagaPlan, state: SagaState, step: Step, operation: str, attempt: int

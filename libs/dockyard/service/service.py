@@ -52,8 +52,8 @@ from dockyard.participant.action_handler import ActionHandler, RequestHandler
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import CommandHandler, is_request_recorded
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
-from dockyard.participant.external.resolution import resolution_router
 from dockyard.participant.external.functions import ExternalCall
+from dockyard.participant.external.resolution import resolution_router
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router

@@ -11,6 +11,7 @@ from typing import TextIO
 
 import msgspec
 
+from dockyard.payloads import hide_quoted_values
 from dockyard.telemetry.tracing import current_ids
 
 # Attributes that `logging` sets itself. All others come from `extra` and become fields of the log line.
@@ -38,6 +39,7 @@ class _JsonFormatter(logging.Formatter):
                 line.setdefault(name, value)
         if record.exc_info:
             line["exception"] = self.formatException(record.exc_info)
+        line |= {name: hide_quoted_values(str(line[name])) for name in ("error", "exception") if name in line}
         try:
             return msgspec.json.encode(line, enc_hook=str).decode()
         except UnicodeEncodeError:

@@ -25,6 +25,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from opentelemetry.util.types import Attributes
 
 from dockyard.errors import DockyardError, InDoubtError, PendingError, UnavailableError
+from dockyard.payloads import hide_quoted_values
 from dockyard.telemetry import names
 
 # Keeps an export of 512 spans below gRPC's 4 MB message limit.
@@ -211,4 +212,4 @@ def mark_failed(span: Span, code: str, message: str) -> None:
 
 def _sanitise_message(message: str) -> str:
     """Shorten a span's error message and replace lone surrogates, which make the trace exporter drop its batch."""
-    return message[:ERROR_MESSAGE_CHARS_MAX].encode(errors="replace").decode()
+    return hide_quoted_values(message)[:ERROR_MESSAGE_CHARS_MAX].encode(errors="replace").decode()

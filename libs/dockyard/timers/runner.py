@@ -30,7 +30,7 @@ from dockyard.execution.calls import call_handlers
 from dockyard.execution.executor import Executor
 from dockyard.execution.watchdog import HandlerCall
 from dockyard.messaging.redelivery import FAILURES_MAX
-from dockyard.payloads import to_safe_text
+from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.runtime.retry_loop import retry_forever
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import child_span, restore_context, use_context
@@ -189,7 +189,7 @@ class TimerRunner:
             "timer_id": timer.timer_id,
             "count": int(is_counted),
             "failures_max": FAILURES_MAX,
-            "error": to_safe_text(f"{type(error).__name__}: {error}"),
+            "error": to_safe_text(describe_exception(error)),
             "seconds": max(RETRY_DELAY_SECONDS * 2**timer.failures, outage_seconds),
         }
         extra = {"command": timer.command, "key": timer.key, "error": values["error"]}

@@ -34,6 +34,8 @@ SETTINGS = {
     "max_connections": "200",
     # Two-phase commit needs one per participant for each transaction in flight.
     "max_prepared_transactions": "256",
+    # The details of an error quote rows, which may hold personal data.
+    "log_error_verbosity": "terse",
     "shared_buffers": "256MB",
     "max_wal_size": "2GB",
     "checkpoint_timeout": "15min",

@@ -25,6 +25,7 @@ from dockyard.errors import (
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
 from dockyard.participant.audit_trail import AuditTrail, trail_from_proto
 from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.payloads import describe_exception
 from dockyard.runtime.request_context import callers_key
 from dockyard.saga import decisions
 from dockyard.saga.admin import rules, signals
@@ -503,7 +504,7 @@ async def _close(
                 raise
             log.exception("local step failed while a saga was closed", extra={"saga_id": run.saga_id, "step": call.key})
             if not request.force:
-                message = error.message if isinstance(error, DockyardError) else f"{type(error).__name__}: {error}"
+                message = error.message if isinstance(error, DockyardError) else describe_exception(error)
                 raise ConflictError(
                     f"the local step {call.key} failed: {message}; use `force` to close without it",
                     code="steps-outstanding",
