@@ -41,7 +41,6 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 ADA, GRACE = 'a"\\dä', 'a"\\dä2'
 ALL_HANDLED = "SELECT WHERE NOT EXISTS (TABLE deferred_messages) AND NOT EXISTS (TABLE durable_timers)"
 RETENTION_PAGE = Path(__file__).parents[3] / "docs/data-retention.md"
-OPERATOR_REASON = {"justification": "a test", "evidence": "a test"}
 
 
 @dataclass
@@ -186,11 +185,13 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
         await until(lambda: running.rows("SELECT FROM deferred_messages WHERE parked HAVING count(*) = 2"))
         ids = dict(await running.rows("SELECT subject, message_id FROM deferred_messages"))
 
-        async def act(action: str, key: str) -> None:
+        async def act(action: str, key: str, **body: str) -> None:
             path, headers = f"/v1/messages/{ids[key]}/{action}", {"Idempotency-Key": key}
-            (await running.admin_http.post(path, json=OPERATOR_REASON, headers=headers)).raise_for_status()
+            (
+                await running.admin_http.post(path, json={"justification": "a test", **body}, headers=headers)
+            ).raise_for_status()
 
-        await act("skip", "skipped")
+        await act("skip", "skipped", evidence="a test")
         assert "deferred_messages" in await test.places(ADA)
         await test.erase(ADA)
         assert (await test.places(ADA), keys_with(clean_redis, address_of(ADA))) == (set(), set())
