@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from functools import cache
 from types import NoneType, UnionType
 from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin, get_type_hints
-from uuid import UUID
 
 import msgspec
 import pydantic
@@ -17,7 +16,6 @@ from dockyard.payload_types import annotations_of, is_model, is_pydantic, pydant
 
 # In the path of a marked field, this stands for each item of a list and each value of a dict.
 EACH = None
-SUBJECT_TYPES = (str, int, UUID)
 
 _protobuf_marks: dict[str, dict[str, str]] = {}
 
@@ -215,7 +213,7 @@ def _unwrap(annotation: Any) -> tuple[Any, list[Any], bool]:
 def _is_subject(annotation: Any) -> bool:
     inner, marks, _ = _unwrap(annotation)
     inner = getattr(inner, "__supertype__", inner)  # A `NewType`.
-    return not marks and isinstance(inner, type) and issubclass(inner, SUBJECT_TYPES)
+    return not marks and isinstance(inner, type) and (issubclass(inner, str | int) or inner.__name__ == "UUID")
 
 
 def _is_json_object(model: Any) -> bool:

@@ -148,7 +148,7 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     run_sql(system.platform, "order", "UPDATE tracked_choreographies SET status = 'parked' WHERE status = 'aborted'")
     admin.post(f"/v1/transactions/{closed}/close", json=OPERATOR_REASON | {"force": True}).raise_for_status()
     asyncio.run(change_schema(system.platform, "shipping", "ALTER TABLE shipments DROP CONSTRAINT no"))
-    return closed
+    return str(closed)
 
 
 def test_an_erased_customer_is_nowhere_and_others_are_untouched(

@@ -90,7 +90,7 @@ async def search_events(connection: Connection, aggregates: Mapping[str, EventCo
     }
     await connection.execute(INSERT_VALUES, columns)
     await connection.execute(SAVE_PROGRESS, progress | {"reached": str(last)})
-    return last < settled
+    return bool(last < settled)
 
 
 def _find_plain_values(codec: EventCodec, stream_id: str, name: str, version: int, data: str) -> list[PersonalValue]:
