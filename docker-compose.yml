@@ -195,7 +195,7 @@ services:
       DOCKYARD_ORDER_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_ORDER_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
     volumes: ["order-secrets:/secrets:ro", "order-owner-secrets:/owner:ro"]
-    mem_limit: 256m
+    mem_limit: 320m
     networks: [order-data]
 
   order: &order-replica
@@ -217,7 +217,7 @@ services:
       DOCKYARD_ORDER_CARD_PUBLIC_KEY_FILE: /secrets/card_public_key
       DOCKYARD_ORDER_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_ORDER_FORWARDED_ALLOW_IPS: '*'
-    mem_limit: 256m
+    mem_limit: 320m
     depends_on:
       order-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -249,7 +249,7 @@ services:
       DOCKYARD_PAYMENT_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_PAYMENT_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
     volumes: ["payment-secrets:/secrets:ro", "payment-owner-secrets:/owner:ro"]
-    mem_limit: 192m
+    mem_limit: 256m
     networks: [payment-data]
 
   payment: &payment-replica
@@ -274,7 +274,7 @@ services:
       DOCKYARD_PAYMENT_PSP_WEBHOOK_SECRET_FILE: /secrets/psp_webhook_secret
       DOCKYARD_PAYMENT_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_PAYMENT_FORWARDED_ALLOW_IPS: '*'
-    mem_limit: 192m
+    mem_limit: 256m
     depends_on:
       payment-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -302,7 +302,7 @@ services:
       DOCKYARD_INVENTORY_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_INVENTORY_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
     volumes: ["inventory-secrets:/secrets:ro", "inventory-owner-secrets:/owner:ro"]
-    mem_limit: 192m
+    mem_limit: 256m
     networks: [inventory-data]
 
   inventory: &inventory-replica
@@ -324,7 +324,7 @@ services:
       DOCKYARD_INVENTORY_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_INVENTORY_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_INVENTORY_FORWARDED_ALLOW_IPS: '*'
-    mem_limit: 192m
+    mem_limit: 256m
     depends_on:
       inventory-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -350,7 +350,7 @@ services:
       DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_SHIPPING_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
     volumes: ["shipping-secrets:/secrets:ro", "shipping-owner-secrets:/owner:ro"]
-    mem_limit: 192m
+    mem_limit: 256m
     networks: [shipping-data]
 
   shipping: &shipping-replica
@@ -372,7 +372,7 @@ services:
       DOCKYARD_SHIPPING_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_SHIPPING_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_SHIPPING_FORWARDED_ALLOW_IPS: '*'
-    mem_limit: 192m
+    mem_limit: 256m
     depends_on:
       shipping-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -398,7 +398,7 @@ services:
       DOCKYARD_CART_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_CART_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
     volumes: ["cart-secrets:/secrets:ro", "cart-owner-secrets:/owner:ro"]
-    mem_limit: 192m
+    mem_limit: 256m
     networks: [cart-data]
 
   cart: &cart-replica
@@ -419,7 +419,7 @@ services:
       DOCKYARD_CART_PEER_SECRETS_FILE: /secrets/peer_secrets
       DOCKYARD_CART_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_CART_FORWARDED_ALLOW_IPS: '*'
-    mem_limit: 192m
+    mem_limit: 256m
     depends_on:
       cart-schema: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -445,7 +445,7 @@ services:
       DOCKYARD_PSP_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_PSP_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
     volumes: ["psp-secrets:/secrets:ro", "psp-owner-secrets:/owner:ro"]
-    mem_limit: 192m
+    mem_limit: 256m
     networks: [psp-data]
 
   psp:
@@ -465,7 +465,7 @@ services:
       DOCKYARD_PSP_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
       DOCKYARD_PSP_FORWARDED_ALLOW_IPS: '*'
       DOCKYARD_PSP_PUBLIC_URL: 'http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09'
-    mem_limit: 192m
+    mem_limit: 256m
     depends_on:
       psp-schema: {condition: service_completed_successfully}
     healthcheck: {<<: *healthy, test: [CMD, python, -IS, /opt/dockyard/readiness_probe.py, "8109"]}

@@ -45,7 +45,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
+          resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 256Mi}}
           volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}
             - {name: owner, mountPath: /owner, readOnly: true}
@@ -61,7 +61,7 @@ spec:
             - {name: internal-grpc, containerPort: 9115}
             - {name: admin-http, containerPort: 8125}
           securityContext: *restricted
-          resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
+          resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 256Mi}}
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
           # Tolerates 200 seconds without a response. Killing a slow process costs more than waiting for one that hangs.

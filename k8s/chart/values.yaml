@@ -102,9 +102,9 @@ services:
     hosts: ["order.example.com"]
     grpcHosts: []
     cpu: "500m"
-    memory: "256Mi"
+    memory: "320Mi"
     migrationCpu: "100m"
-    migrationMemory: "256Mi"
+    migrationMemory: "320Mi"
     settings: {}
     package: "order"
     envPrefix: "DOCKYARD_ORDER_"
@@ -140,9 +140,9 @@ services:
     hosts: ["payment.example.com"]
     grpcHosts: []
     cpu: "250m"
-    memory: "192Mi"
+    memory: "256Mi"
     migrationCpu: "100m"
-    migrationMemory: "192Mi"
+    migrationMemory: "256Mi"
     settings: {}
     package: "payment"
     envPrefix: "DOCKYARD_PAYMENT_"
@@ -182,9 +182,9 @@ services:
     hosts: ["inventory.example.com"]
     grpcHosts: []
     cpu: "200m"
-    memory: "192Mi"
+    memory: "256Mi"
     migrationCpu: "100m"
-    migrationMemory: "192Mi"
+    migrationMemory: "256Mi"
     settings: {}
     package: "inventory"
     envPrefix: "DOCKYARD_INVENTORY_"
@@ -220,9 +220,9 @@ services:
     hosts: ["shipping.example.com"]
     grpcHosts: []
     cpu: "150m"
-    memory: "192Mi"
+    memory: "256Mi"
     migrationCpu: "100m"
-    migrationMemory: "192Mi"
+    migrationMemory: "256Mi"
     settings: {}
     package: "shipping"
     envPrefix: "DOCKYARD_SHIPPING_"
@@ -258,9 +258,9 @@ services:
     hosts: ["cart.example.com"]
     grpcHosts: []
     cpu: "100m"
-    memory: "192Mi"
+    memory: "256Mi"
     migrationCpu: "100m"
-    migrationMemory: "192Mi"
+    migrationMemory: "256Mi"
     settings: {}
     package: "cart"
     envPrefix: "DOCKYARD_CART_"
@@ -295,9 +295,9 @@ services:
     hosts: []
     grpcHosts: []
     cpu: "100m"
-    memory: "192Mi"
+    memory: "256Mi"
     migrationCpu: "100m"
-    migrationMemory: "192Mi"
+    migrationMemory: "256Mi"
     settings: {}
     package: "psp"
     envPrefix: "DOCKYARD_PSP_"

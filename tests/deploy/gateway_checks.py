@@ -202,7 +202,7 @@ class TestTwoReplicas:
             assert next(health_stub(other).Watch(watch)).status == health_pb2.HealthCheckResponse.SERVING
 
     def test_hostile_clients_cannot_exhaust_a_services_memory(self, project: ComposeProject) -> None:
-        """Attack the inventory service, whose container has 192 MiB. Neither it nor the gateway is killed."""
+        """Attack the inventory service, whose container has a memory limit. Neither it nor the gateway is killed."""
         eve, ada = (
             "Bearer " + project.compose("run", "--rm", "-T", "dockyard", "token", name, "--scope", "staff").strip()
             for name in ("eve", "ada")

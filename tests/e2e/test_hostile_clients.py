@@ -9,7 +9,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
 from tests.hostile_clients import attack_public_ports, read_memory_mib
 
-# A container has 192 MiB, of which an idle service needs about 100 that the kernel cannot evict.
+# Even 192 MiB must be enough. An idle service needs about 100 that the kernel cannot evict.
 GROWTH_MIB_MAX = 90
 
 

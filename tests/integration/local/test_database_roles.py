@@ -39,7 +39,6 @@ ORDINARY_WORK = """
     INSERT INTO sales (lamp) SELECT id FROM lamps WHERE name = 'sold';
     UPDATE lamps SET name = 'renamed' WHERE name = 'sold';
     UPDATE sales SET note = 'erased';
-    UPDATE message_actions SET data = '';
     DELETE FROM lamps WHERE name = 'unsold';
     SELECT setval('lamps_id_seq', nextval('lamps_id_seq') + 10);
     INSERT INTO reports.totals DEFAULT VALUES;

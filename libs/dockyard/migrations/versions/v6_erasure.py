@@ -94,8 +94,7 @@ APPEND_ONLY = (
     """,
     "CALL make_append_only('events')",
     "CALL make_append_only('operator_actions')",
-    # An erasure overwrites personal data in the copy of the message.
-    "CALL make_append_only('message_actions', updatable => '{data}')",
+    "CALL make_append_only('message_actions')",
 )
 
 # The schema changes of `dockyard.eventsourcing.rebuild`, which the service's role may not make itself. The function
