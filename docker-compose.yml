@@ -99,6 +99,8 @@ services:
     image: *tools-image
     build: {<<: *build, target: tools}
     command: [secrets, create, /secrets, --development-key]
+    # It imports the services, because the rules of their Redis users depend on their topics.
+    mem_limit: 448m
     network_mode: none
     volumes: &all-secrets
       - order-secrets:/secrets/order
@@ -168,7 +170,8 @@ services:
     restart: unless-stopped
     mem_limit: 192m
     logging: *logging
-    depends_on: {secrets: {condition: service_completed_successfully}}
+    # Redis reads its users at start-up, so it restarts when a new image has written them again.
+    depends_on: {secrets: {condition: service_completed_successfully, restart: true}}
     healthcheck:
       <<: *healthy
       # Without a password the response is NOAUTH, which still shows that the server is up.

@@ -45,7 +45,7 @@ async def publish(redis_url: str, *events: OutgoingEvent) -> None:
     try:
         for event in events:
             stream = stream_for(event.topic, event.source, event.subject)
-            info = (await broker.describe_streams([stream])).get(stream)
+            info = (await broker.describe_streams({stream: []})).get(stream)
             if info is None:
                 await broker.reset_stream(stream, "tests", 0)
             await broker.publish({stream: (info.last if info else 0, [event])})

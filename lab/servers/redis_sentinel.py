@@ -66,10 +66,10 @@ class SentinelGroup:
         """Start an empty replica of the current primary, without waiting for it. Call this after `fail_over`."""
         self._spawn(self._replica, f"replicaof {HOST} {self._primary}")
 
-    def fail_over(self, lost_seconds: float = 0.0) -> None:
+    def fail_over(self, lost_seconds: float = 0.0, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Kill the primary, and block until the sentinels have promoted the replica.
 
-        The replica does not receive the writes of the last `lost_seconds`, as if it were lagging.
+        The replica does not receive the writes of `meanwhile` and of the last `lost_seconds`, as if it were lagging.
 
         Raises:
             HostEnvironmentError: If the replica is not ready or not promoted in time.
@@ -77,6 +77,7 @@ class SentinelGroup:
         self._wait_for("the replica is not ready for a failover", self._can_fail_over)
         self._execute(self._replica, "CONFIG SET", "masterauth", "wrong")
         self._execute(self._primary, "CLIENT KILL", "TYPE", "replica")
+        meanwhile()
         pause(lost_seconds)
         self._kill(self._primary)
         self._primary, self._replica = self._replica, self._primary

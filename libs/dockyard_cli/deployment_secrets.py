@@ -1,8 +1,8 @@
 """Generation of a deployment's secrets: one directory per service, with one file per secret setting.
 
-Existing passwords and keys are kept, so generation is safe to repeat. Only the TLS certificates and their keys are
-replaced, whenever they are issued. The container platform mounts each directory only into its own service, which reads
-it through settings such as `DOCKYARD_TRIPS_DATABASE_URL_FILE`. See docs/deployment.md.
+Existing passwords and keys are kept, so generation is safe to repeat. Only the TLS certificates, their keys and the
+rules of the Redis users are replaced. The container platform mounts each directory only into its own service, which
+reads it through settings such as `DOCKYARD_TRIPS_DATABASE_URL_FILE`. See docs/deployment.md.
 """
 
 import fcntl
@@ -10,7 +10,7 @@ import os
 import re
 import secrets
 import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -36,6 +36,7 @@ from dockyard_cli.local.redis import new_namespace
 from dockyard_cli.peer_secrets import complete_peer_secrets
 from dockyard_cli.plugins import Secrets
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles
+from dockyard_cli.redis_rules import RedisUser, user_name
 from dockyard_cli.remote_deployment import RemoteDeployment, ServiceAddress
 from dockyard_cli.system import ServiceSpec, System
 
@@ -43,6 +44,8 @@ from dockyard_cli.system import ServiceSpec, System
 NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
 TARGET_FILE = "target.json"
 PEER_SECRETS_FILE = "peer_secrets"
+REDIS_CONFIG_FILE = "redis.conf"
+REDIS_USERS_HEADING = "# The services' users. `dockyard secrets create` replaces everything below this line.\n"
 # The public key. The private key is only in the target file.
 DEVELOPMENT_KEY_FILE = "auth_development_key"
 # The certificate and private key of the CA that signs all other certificates.
@@ -56,6 +59,7 @@ READONLY_ROLE = "dockyard_reader"
 DIRECTORY_HINT = "choose another directory"
 # A PostgreSQL identifier that needs no quoting.
 IDENTIFIER_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,62}")
+REDIS_USER_PATTERN = re.compile(r"[\w.-]+")
 GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -126,9 +130,7 @@ class SecretsDirectory:
     def _generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
         created: list[Path] = []
         admin_password = self._get_or_create(created, POSTGRES, "password", _generate_password())
-        redis_password = self._parse_redis_password(
-            self._get_or_create(created, REDIS, "redis.conf", f"requirepass {_generate_password()}\n")
-        )
+        self._get_or_create(created, REDIS, REDIS_CONFIG_FILE, _new_redis_config())
         self._get_or_create(
             created,
             POSTGRES,
@@ -148,7 +150,7 @@ class SecretsDirectory:
             )
             self._get_or_create(created, owner_directory(name), OWNER_URL_FILE, _build_owner_url(logins[name]))
             if service.uses_redis:
-                self._get_or_create(created, name, "redis_url", f"redis://:{quote(redis_password)}@{servers.redis}/0")
+                created += self._add_redis_login(name, f"redis://{servers.redis}/0", namespace)
                 self._get_or_create(created, name, "redis_namespace", namespace)
         return created + self._add_to_target(logins) + self._add_peer_secrets()
 
@@ -207,13 +209,45 @@ class SecretsDirectory:
                     created.append(_write_atomically(path, issuer.public_key))
             return created
 
-    def _parse_redis_password(self, settings: str) -> str:
-        match = re.search(r"^requirepass (\S+)", settings, re.MULTILINE)
-        if match is None:
-            raise HostEnvironmentError(
-                f"{self._directory / REDIS / 'redis.conf'} has no `requirepass PASSWORD` line: add one"
-            )
-        return match[1]
+    def _add_redis_login(self, service: str, default_url: str, namespace: str) -> list[Path]:
+        """Give a service's Redis URL a user of its own, unless it names one, and return its path if it was written."""
+        path = self._directory / service / "redis_url"
+        url = self._read(service, "redis_url") if path.exists() else default_url
+        if not is_parseable_url(url):
+            raise HostEnvironmentError(f"{path}: the URL {MALFORMED_URL_MESSAGE}")
+        if urlsplit(url).username not in (None, "", "default"):
+            return []
+        return [_write_atomically(path, RedisUser(user_name(namespace, service), _generate_password()).log_in(url))]
+
+    def define_redis_users(self, get_rules: Callable[[str, str], str]) -> list[str]:
+        """Return the arguments of `ACL SETUSER` for the user in each service's Redis URL.
+
+        Args:
+            get_rules: Returns the ACL rules for a namespace and the name of a service.
+        """
+        definitions: dict[str, str] = {}
+        for name in (name for name, service in self._system.services.items() if service.uses_redis):
+            url = urlsplit(self._read(name, "redis_url"))
+            user = RedisUser(unquote(url.username or "default"), unquote(url.password or ""))
+            if user.name in ("default", *definitions) or not (
+                user.password and REDIS_USER_PATTERN.fullmatch(user.name)
+            ):
+                raise HostEnvironmentError(
+                    f"{self._directory / name / 'redis_url'} needs a user and a password of its own: "
+                    f"remove its USER:PASSWORD@, and run `dockyard secrets create {self._directory}`"
+                )
+            definitions[user.name] = user.definition(get_rules(self._read(name, "redis_namespace"), name))
+        return [*definitions.values()]
+
+    def write_redis_users(self, get_rules: Callable[[str, str], str]) -> list[Path]:
+        """Bring the users in the Redis configuration up to date, and return its path if it was written."""
+        with self._lock():
+            old = self._read(REDIS, REDIS_CONFIG_FILE) + "\n"
+            settings, heading, _ = old.partition(REDIS_USERS_HEADING)
+            # Before there were users, every service had the administrator's password.
+            start = settings + heading if heading else re.sub(r"(?m)^requirepass .*\n", "", old) + _new_redis_config()
+            new = start + "".join(f"user {definition}\n" for definition in self.define_redis_users(get_rules))
+            return [] if new == old else [_write_atomically(self._directory / REDIS / REDIS_CONFIG_FILE, new)]
 
     def _store_together(self, secrets: Secrets) -> list[Path]:
         """Write secrets that belong together, such as a key pair, unless they exist. Return the new files' paths.
@@ -374,6 +408,11 @@ def _write_atomically(path: Path, text: str) -> Path:
         temp_path.chmod(0o444)
         temp_path.replace(path)
     return path
+
+
+def _new_redis_config() -> str:
+    """Return a Redis configuration whose default user is an administrator, with a password that no service gets."""
+    return f"requirepass {_generate_password()}\n{REDIS_USERS_HEADING}"
 
 
 def _generate_password() -> str:

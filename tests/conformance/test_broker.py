@@ -1,14 +1,14 @@
 """Conformance suite for message brokers. An adapter that passes it can replace the Redis Streams adapter."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
 from typing import Protocol
 
 import pytest
 import pytest_asyncio
 
-from dockyard.messaging.broker import BrokerPublisher, BrokerSubscriber
+from dockyard.messaging.broker import BrokerPublisher, BrokerSubscriber, NumberShift
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.fakes.broker import MemoryBroker
@@ -104,18 +104,19 @@ async def test_stream_can_be_recreated_at_any_offset(broker: BrokerUnderTest) ->
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a"))})
     await broker.commit_offsets("g", {STREAM: 1})
-    await broker.reset_stream(STREAM, "v", 7)
-    assert (await broker.describe_streams([STREAM]))[STREAM].group_offsets == {}
+    await broker.reset_stream(STREAM, "v", 7, NumberShift(1, 6))
+    assert await broker.find_shift(STREAM) == NumberShift(1, 6)
+    assert (await broker.describe_streams({STREAM: ["g"]}))[STREAM].group_offsets == {}
     await broker.publish({STREAM: (7, events("h"))})
     assert await read(broker) == [(8, "h")]
 
 
 async def test_stream_info_reports_the_retained_range_and_offsets(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 2)
-    assert (await broker.describe_streams([STREAM]))[STREAM].is_intact("w", 2, 2)
+    assert (await broker.describe_streams({STREAM: ["g"]}))[STREAM].is_intact("w", 2, 2)
     await broker.publish({STREAM: (2, events("c", "d"))})
     assert await broker.commit_offsets("g", {STREAM: 3}) == {STREAM: 2}
-    stream_info = await broker.describe_streams([STREAM, OTHER])
+    stream_info = await broker.describe_streams({STREAM: ["g"], OTHER: []})
     assert list(stream_info) == [STREAM]
     assert (
         stream_info[STREAM].writer,
@@ -131,33 +132,33 @@ async def test_trimming_is_reported_and_keeps_newer_events(broker: BrokerUnderTe
     await broker.publish({STREAM: (0, events(*(f"{number}" for number in range(1, 301))))})
     await broker.trim({STREAM: 290})
     assert await broker.commit_offsets("g", {STREAM: 290}) == {STREAM: 290}
-    assert (await broker.describe_streams([STREAM]))[STREAM].is_intact("w", 290, 300)
-    assert (await broker.describe_streams([STREAM]))[STREAM].count == 10
+    assert (await broker.describe_streams({STREAM: ["g"]}))[STREAM].is_intact("w", 290, 300)
+    assert (await broker.describe_streams({STREAM: ["g"]}))[STREAM].count == 10
     assert [number for number, _ in await read(broker)] == list(range(291, 301))
     await broker.trim({STREAM: 300})
-    info = (await broker.describe_streams([STREAM]))[STREAM]
+    info = (await broker.describe_streams({STREAM: ["g"]}))[STREAM]
     assert (info.is_intact("w", 300, 300), info.count, info.last_event_id) == (True, 0, "300")
 
 
-async def open_request(broker: BrokerUnderTest) -> str:
-    return (await broker.describe_streams([STREAM]))[STREAM].verification_request
+async def open_request(broker: BrokerUnderTest) -> Mapping[str, str]:
+    return (await broker.describe_streams({STREAM: ["g"]}))[STREAM].verification_requests
 
 
 async def test_a_stream_is_unverified_until_its_newest_request_is_confirmed(broker: BrokerUnderTest) -> None:
     for stream in (STREAM, OTHER):
         await broker.reset_stream(stream, "w", 0)
-    assert await open_request(broker) == ""
-    await broker.request_verification([STREAM])
+    assert await open_request(broker) == {}
+    await broker.request_verification("g", [STREAM])
     outdated = await open_request(broker)
-    await broker.request_verification([STREAM])
+    await broker.request_verification("g", [STREAM])
     await broker.confirm_verification({STREAM: outdated})
-    assert await broker.find_unverified([STREAM, OTHER]) == {STREAM}
+    assert await broker.find_unverified("g", [STREAM, OTHER]) == {STREAM}
     await broker.confirm_verification({STREAM: await open_request(broker)})
-    assert (await broker.find_unverified([STREAM, OTHER]), await open_request(broker)) == (set(), "")
+    assert (await broker.find_unverified("g", [STREAM, OTHER]), await open_request(broker)) == (set(), {})
 
 
 async def test_a_reset_answers_a_verification_request(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
-    await broker.request_verification([STREAM])
+    await broker.request_verification("g", [STREAM])
     await broker.reset_stream(STREAM, "w", 5)
-    assert await broker.find_unverified([STREAM, OTHER]) == set()
+    assert await broker.find_unverified("g", [STREAM]) == set()

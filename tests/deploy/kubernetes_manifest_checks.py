@@ -25,7 +25,7 @@ from tests.deploy.deployed_settings import (
     load_deployed_settings,
 )
 from tests.deploy.helm_chart import DEVELOPMENT, PRODUCTION, Manifest, example_values, render_chart
-from tests.deploy.varied_project import create_varied_project
+from tests.deploy.varied_project import create_varied_project, write_missing_services
 from tests.e2e.test_readme import quick_start_commands
 from tests.shop_system import SHOP
 
@@ -85,6 +85,7 @@ def run(*command: str, cwd: Path = ROOT) -> str:
 @pytest.fixture(scope="session")
 def project(tmp_path_factory: pytest.TempPathFactory) -> System:
     system = create_varied_project(tmp_path_factory.mktemp("project"))
+    write_missing_services(Path(system.root))
     create_secrets(Path(system.root, "k8s/overlays/dev/secrets"), "--development-key", cwd=Path(system.root))
     return system
 

@@ -15,7 +15,13 @@ from dockyard_cli.deployment import create_deployment, find_changes, write_gener
 from dockyard_cli.remote_deployment import RemoteDeployment
 from dockyard_cli.system import SystemFileError
 from tests.deploy.conftest import create_secrets
-from tests.deploy.varied_project import FIRST_SERVICES, LATER_SERVICES, create_varied_project, write_system
+from tests.deploy.varied_project import (
+    FIRST_SERVICES,
+    LATER_SERVICES,
+    create_varied_project,
+    write_missing_services,
+    write_system,
+)
 
 
 def snapshot(directory: Path) -> dict[str, str]:
@@ -137,6 +143,7 @@ def test_compose_passes_on_a_services_options_and_settings(tmp_path: Path) -> No
 
 def test_the_cli_finds_a_service_that_was_added_after_the_secrets_were_created(tmp_path: Path) -> None:
     def create_target() -> RemoteDeployment:
+        write_missing_services(tmp_path)
         secrets = create_secrets(tmp_path / "secrets", "--development-key", cwd=tmp_path)
         return RemoteDeployment.from_file(secrets / "tools/target.json")
 

@@ -44,3 +44,12 @@ def create_varied_project(directory: Path) -> System:
     system = write_system(directory, FIRST_SERVICES + LATER_SERVICES)
     write_generated_files(system)
     return system
+
+
+def write_missing_services(directory: Path) -> None:
+    """Declare an empty service for each one that has no code, because `dockyard secrets create` imports them."""
+    for service in System.find(directory).services.values():
+        main = directory / "services" / service.package / "main.py"
+        if not main.exists():
+            main.parent.mkdir(exist_ok=True)
+            main.write_text(f"from dockyard import Service\n\nservice = Service({service.name!r})\n")

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from dockyard.messaging.broker import BrokerStreamInfo
+from dockyard.messaging.broker import NO_SHIFT, BrokerStreamInfo, NumberShift
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from dockyard.messaging.stream_partitioning import topic_of
 from dockyard.runtime.clock import Clock, SystemClock
@@ -17,10 +17,11 @@ class _MemoryBrokerStream:
     writer: str
     last: int
     trimmed_up_to: int
+    shift: NumberShift
     events: dict[int, OutgoingEvent] = field(default_factory=dict)
     added_at: dict[int, float] = field(default_factory=dict)
     offsets: dict[str, int] = field(default_factory=dict)
-    verification_request: str = ""
+    requests: dict[str, str] = field(default_factory=dict)
     last_event_id: str = ""
 
 
@@ -33,11 +34,11 @@ class MemoryBroker:
         self._added = asyncio.Condition()
         self._requests = 0
 
-    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
-        return {name: _stream_info(self._streams[name]) for name in streams if name in self._streams}
+    async def describe_streams(self, groups_by_stream: Mapping[str, Sequence[str]]) -> Mapping[str, BrokerStreamInfo]:
+        return {name: _stream_info(self._streams[name]) for name in groups_by_stream if name in self._streams}
 
-    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
-        self._streams[stream] = _MemoryBrokerStream(writer, after, after)
+    async def reset_stream(self, stream: str, writer: str, after: int, shift: NumberShift = NO_SHIFT) -> None:
+        self._streams[stream] = _MemoryBrokerStream(writer, after, after, shift)
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
         ends = {name: self._add(name, after, events) for name, (after, events) in batches.items()}
@@ -56,18 +57,20 @@ class MemoryBroker:
             stream.last_event_id = events[-1].id if events else stream.last_event_id
         return stream.last
 
-    async def request_verification(self, streams: Collection[str]) -> None:
+    async def find_shift(self, stream: str) -> NumberShift:
+        return self._streams[stream].shift
+
+    async def request_verification(self, group: str, streams: Collection[str]) -> None:
         self._requests += 1
         for name in streams:
-            self._streams[name].verification_request = str(self._requests)
+            self._streams[name].requests[group] = str(self._requests)
 
-    async def confirm_verification(self, requests: Mapping[str, str]) -> None:
-        for name, request in requests.items():
-            if self._streams[name].verification_request == request:
-                self._streams[name].verification_request = ""
+    async def confirm_verification(self, requests: Mapping[str, Mapping[str, str]]) -> None:
+        for name, confirmed in requests.items():
+            self._streams[name].requests = dict(self._streams[name].requests.items() - confirmed.items())
 
-    async def find_unverified(self, streams: Collection[str]) -> set[str]:
-        return {name for name in streams if name in self._streams and self._streams[name].verification_request}
+    async def find_unverified(self, group: str, streams: Collection[str]) -> set[str]:
+        return {name for name in streams if name not in self._streams or group in self._streams[name].requests}
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
         for name, number in offsets.items():
@@ -106,7 +109,7 @@ def _stream_info(stream: _MemoryBrokerStream) -> BrokerStreamInfo:
     first = min(stream.events, default=stream.last + 1)
     newest = stream.last_event_id
     return BrokerStreamInfo(
-        stream.writer, first, stream.last, len(stream.events), newest, dict(stream.offsets), stream.verification_request
+        stream.writer, first, stream.last, len(stream.events), newest, dict(stream.offsets), dict(stream.requests)
     )
 
 

@@ -13,6 +13,17 @@ from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 
 
 @dataclass(frozen=True, slots=True)
+class NumberShift:
+    """A renumbering of a stream that keeps the order: `by` was added to the numbers up to `upto`."""
+
+    upto: int
+    by: int
+
+
+NO_SHIFT = NumberShift(0, 0)
+
+
+@dataclass(frozen=True, slots=True)
 class BrokerStreamInfo:
     """A snapshot of one stream at the message broker: its retained events and its consumer group offsets.
 
@@ -22,8 +33,8 @@ class BrokerStreamInfo:
         last: Number of the newest event ever published, even if it is no longer retained.
         count: Number of retained events.
         last_event_id: ID of the event numbered `last`, even if it has been trimmed, or "" if it is lost.
-        group_offsets: The offset that each consumer group has committed.
-        verification_request: ID of the newest request to verify the stream, or "" if none is waiting.
+        group_offsets: The offset that each consumer group has committed. A faulty group may report any number.
+        verification_requests: ID of each group's newest request to verify the stream, if it is still waiting.
     """
 
     writer: str
@@ -32,7 +43,7 @@ class BrokerStreamInfo:
     count: int
     last_event_id: str
     group_offsets: Mapping[str, int]
-    verification_request: str = ""
+    verification_requests: Mapping[str, str]
 
     def is_intact(self, writer: str, after: int, upto: int) -> bool:
         """Return whether a broker stream belongs to the outbox `writer` and still has every event that it should.
@@ -53,14 +64,14 @@ class BrokerPublisher(Protocol):
     have taken effect.
     """
 
-    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
-        """Return a snapshot of each of the given broker streams, omitting streams that do not exist."""
+    async def describe_streams(self, groups_by_stream: Mapping[str, Sequence[str]]) -> Mapping[str, BrokerStreamInfo]:
+        """Return a snapshot of each of the given broker streams and groups, omitting streams that do not exist."""
         ...
 
-    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+    async def reset_stream(self, stream: str, writer: str, after: int, shift: NumberShift = NO_SHIFT) -> None:
         """Replace a broker stream and its consumer offsets with an empty stream owned by the outbox `writer`.
 
-        The next event published to the stream has the number `after + 1`.
+        The next event published to the stream has the number `after + 1`. Consumers can look up `shift`.
         """
         ...
 
@@ -76,8 +87,8 @@ class BrokerPublisher(Protocol):
         """
         ...
 
-    async def confirm_verification(self, requests: Mapping[str, str]) -> None:
-        """Record that each stream agreed with its outbox after the verification request with the given ID was made."""
+    async def confirm_verification(self, requests: Mapping[str, Mapping[str, str]]) -> None:
+        """Record that each stream agreed with its outbox after its groups made the requests with these IDs."""
         ...
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
@@ -106,10 +117,14 @@ class BrokerSubscriber(Protocol):
         """
         ...
 
-    async def request_verification(self, streams: Collection[str]) -> None:
+    async def find_shift(self, stream: str) -> NumberShift:
+        """Return the shift that was passed to the stream's last reset."""
+        ...
+
+    async def request_verification(self, group: str, streams: Collection[str]) -> None:
         """Ask the relays of existing streams to compare them with their outboxes. This replaces earlier requests."""
         ...
 
-    async def find_unverified(self, streams: Collection[str]) -> set[str]:
-        """Return those of `streams` that have been neither confirmed nor reset since their newest request."""
+    async def find_unverified(self, group: str, streams: Collection[str]) -> set[str]:
+        """Return those of `streams` that have been neither confirmed nor reset since the group's newest request."""
         ...

@@ -168,14 +168,14 @@ class Consumer:
     async def _hold_back_unread(self, offsets: Mapping[str, int]) -> None:
         self._unverified = {delivery.stream for delivery in await self._broker.read(offsets, 1, 0)}
         if self._unverified:
-            await self._broker.request_verification(self._unverified)
+            await self._broker.request_verification(self._group, self._unverified)
             extra = {"group": self._group, "streams": sorted(self._unverified)}
             log.info("consumer is waiting for publishers to verify its unread events", extra=extra)
 
     async def _read_verified(self, offsets: Mapping[str, int], timeout_seconds: float) -> Sequence[DeliveredEvent]:
         """Read the next events of the streams that are not held back."""
         if self._unverified:
-            self._unverified = await self._broker.find_unverified(self._unverified)
+            self._unverified = await self._broker.find_unverified(self._group, self._unverified)
         if self._unverified:
             timeout_seconds = min(timeout_seconds, VERIFICATION_POLL_INTERVAL_SECONDS)
         if readable := {stream: number for stream, number in offsets.items() if stream not in self._unverified}:
@@ -314,9 +314,9 @@ class Consumer:
         for stream, next_number in missing.items():
             lost_upto = trimmed.get(stream, 0) if next_number is None else min(trimmed.get(stream, 0), next_number - 1)
             if lost_upto > offsets[stream]:
-                if not await self._skip_trimmed(stream, offsets[stream], lost_upto):
+                if (new_offset := await self._skip_trimmed(stream, offsets[stream], lost_upto)) is None:
                     return False
-                offsets[stream] = self._stored_offsets[stream] = lost_upto
+                offsets[stream] = self._stored_offsets[stream] = new_offset
         if any(
             next_number is not None and next_number > offsets[stream] + 1 for stream, next_number in missing.items()
         ):
@@ -324,17 +324,21 @@ class Consumer:
         self._broker_offsets, self._next_commit_at = dict(offsets), now + OFFSET_COMMIT_INTERVAL_SECONDS
         return True
 
-    async def _skip_trimmed(self, stream: str, after: int, upto: int) -> bool:
-        """Move a consumer group's offset past events that the broker deleted, or return False if it has moved.
+    async def _skip_trimmed(self, stream: str, after: int, upto: int) -> int | None:
+        """Move a group's offset past events that the broker deleted, and return it, or None if it has moved already.
 
         A new consumer group simply starts at the oldest retained event. For an existing group, its own database or the
-        publisher's has lost data, so a dead letter is recorded to alert an operator.
+        publisher's has lost data, so a dead letter is recorded to alert an operator. Nothing is lost if the publisher
+        has only shifted the stream's numbers: the offset then moves with them.
         """
+        shift = await self._broker.find_shift(stream)
+        is_shifted = after <= shift.upto and after + shift.by >= upto
+        upto = after + shift.by if is_shifted else upto
         async with self._database.transaction() as connection:
             if not await self._inbox_factory(connection, self._group).skip(stream, after, upto):
-                return False
-            if after == 0:
-                return True
+                return None
+            if after == 0 or is_shifted:
+                return upto
             error = (
                 f"messages {after + 1} to {upto} of {stream} were purged and cannot be redelivered; "
                 "check whether this database or the publisher's lost data in a failover or a restore"
@@ -345,7 +349,7 @@ class Consumer:
             "consumer skipped purged messages",
             extra={"group": self._group, "stream": stream, "after": after, "upto": upto},
         )
-        return True
+        return upto
 
 
 def split_at_gaps(

@@ -1,6 +1,9 @@
 """The message broker adapter for Redis Streams.
 
 An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 4.
+
+Every key has one writer, so that each service can have a Redis user with its own keys. The publisher writes the stream
+and its metadata, and each consumer group writes its offset and its verification request. See ADR 75.
 """
 
 import hashlib
@@ -10,12 +13,12 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from redis.asyncio import Redis
-from redis.exceptions import ResponseError
+from redis.exceptions import AuthenticationError, NoPermissionError, ResponseError
 
 from dockyard.errors import StartupError, UnavailableError
-from dockyard.messaging.broker import BrokerStreamInfo
+from dockyard.messaging.broker import NO_SHIFT, BrokerStreamInfo, NumberShift
 from dockyard.messaging.event_envelopes import KEY_BYTES_MAX, DeliveredEvent, OutgoingEvent
-from dockyard.messaging.stream_partitioning import topic_of
+from dockyard.messaging.stream_partitioning import publisher_of, topic_of
 from dockyard.runtime.redis_client import check_server, describe_server, is_misconfiguration, open_redis
 from dockyard.telemetry.logs import get_logger
 
@@ -24,17 +27,24 @@ BLOCK_SECONDS_MAX = 10.0
 
 # Lua numbers are doubles. A stream with an entry ID beyond this limit was not written by a relay.
 ENTRY_NUMBER_MAX = 2**53
-# A longer value is not a time in Unix milliseconds, and `int` refuses very long ones.
-TIMESTAMP_DIGITS_MAX = 16
+# A longer value is neither an entry's number nor a time in Unix milliseconds, and `int` refuses very long ones.
+NUMBER_DIGITS_MAX = 16
 
-# Key prefixes, to be formatted with the namespace. A stream's metadata is a hash with its writer, the offset up to
-# which it is trimmed, the offset of each consumer group, and the newest requested and confirmed verification.
-STREAM_PREFIX, METADATA_PREFIX = "{}:stream:", "{}:notes:"
-PROBE_STREAM = "probe"
-WRITER_FIELD, TRIMMED_FIELD, GROUP_PREFIX = "writer", "trimmed", "group:"
-TRIMMED_EVENT_FIELD = "trimmed_event"
-REQUESTED_FIELD, VERIFIED_FIELD = "requested", "verified"
-_ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
+USERS_HINT = (
+    "correct the Redis URL, or give its user the rules for this release's topics: "
+    "`dockyard secrets redis-users` prints them, and `dockyard restart` applies them locally"
+)
+
+# Key prefixes, to be formatted with the namespace.
+STREAM_PREFIX, METADATA_PREFIX, GROUP_PREFIX = "{}:stream:", "{}:notes:", "{}:group:"
+# The topic of each service's scratch stream. No declared topic can have this name.
+PROBE_TOPIC = "_probe"
+# The fields of a stream's metadata. The epoch is random, and changes when the stream is reset.
+WRITER_FIELD, EPOCH_FIELD, SHIFT_UPTO_FIELD, SHIFT_BY_FIELD = "writer", "epoch", "shift_upto", "shift_by"
+TRIMMED_FIELD, TRIMMED_EVENT_FIELD, VERIFIED_PREFIX = "trimmed", "trimmed_event", "verified:"
+# The endings of a group's keys. Their values are `EPOCH:VALUE`, so a reset invalidates them without writing to them.
+GROUP_KEYS = OFFSET_KEY, REQUEST_KEY = "offset", "request"
+_ATTRIBUTES = (b"id", b"type", b"subject", b"time", b"traceparent")
 
 # Appends the events only if the stream ends at the expected number, and returns the stream's last number. Redis keeps
 # `last-generated-id` even if the newest entries are deleted.
@@ -62,8 +72,18 @@ TRIM_SCRIPT = f"""
 local number = ARGV[1]
 local last = redis.call('XRANGE', KEYS[1], number .. '-0', number .. '-0')[1]
 redis.call('XTRIM', KEYS[1], 'MINID', number .. '-1')
+if (tonumber(redis.call('HGET', KEYS[2], '{TRIMMED_FIELD}')) or 0) > tonumber(number) then return end
 redis.call('HSET', KEYS[2], '{TRIMMED_FIELD}', number)
 if last then redis.call('HSET', KEYS[2], '{TRIMMED_EVENT_FIELD}', number .. ':' .. (last[2][4] or '')) end
+"""
+# Reads the start of each key. Another service writes these keys, so their type and size are not trusted.
+READ_GROUP_KEYS_SCRIPT = """
+local values = {}
+for at, key in ipairs(KEYS) do
+    local value = redis.pcall('GETRANGE', key, 0, 63)
+    values[at] = type(value) == 'string' and value or ''
+end
+return values
 """
 
 log = get_logger(__name__)
@@ -82,6 +102,7 @@ class RedisStreamsBroker:
         self._namespace = namespace
         self._stream_prefix = STREAM_PREFIX.format(namespace)
         self._metadata_prefix = METADATA_PREFIX.format(namespace)
+        self._group_prefix = GROUP_PREFIX.format(namespace)
 
     @classmethod
     def open(cls, url: str, namespace: str) -> "RedisStreamsBroker":
@@ -96,7 +117,7 @@ class RedisStreamsBroker:
         """Close the Redis client and its connections."""
         await self._redis.aclose()
 
-    async def check(self) -> None:
+    async def check(self, service: str, groups_by_stream: Mapping[str, Sequence[str]]) -> None:
         """Check the Redis server at startup, logging only a warning if it is unavailable.
 
         The service can start without the broker, because events wait in the outbox.
@@ -105,60 +126,80 @@ class RedisStreamsBroker:
             StartupError: If the server is misconfigured or rejects one of the broker's commands.
         """
         try:
-            await self.probe()
+            await self.probe(service, groups_by_stream)
         except UnavailableError as error:
             log.warning("starting without the message broker", extra={"error": error.message})
 
-    async def probe(self) -> None:
-        """Check the Redis server's configuration, then run every broker operation on a scratch stream.
+    async def probe(self, service: str, groups_by_stream: Mapping[str, Sequence[str]]) -> None:
+        """Check the Redis server's configuration, every broker operation, and the access to a service's streams.
 
         Raises:
             StartupError: If the server is misconfigured or rejects a command.
             UnavailableError: If the server cannot be reached, or is temporarily unable to serve.
         """
+        stream, group = f"{PROBE_TOPIC}:{service}:0", f"{service}-{PROBE_TOPIC}"
         try:
             async with self._translate_errors():
-                await check_server(self._redis, self._namespace)
-                await self.reset_stream(PROBE_STREAM, "probe", 0)
-                await self.publish({PROBE_STREAM: (0, ())})
-                await self.describe_streams([PROBE_STREAM])
-                await self.read({PROBE_STREAM: 0}, 1, 0)
-                await self.commit_offsets("probe", {PROBE_STREAM: 0})
-                await self.trim({PROBE_STREAM: 0})
-                await self._redis.delete(self._stream_prefix + PROBE_STREAM, self._metadata_prefix + PROBE_STREAM)
+                await check_server(self._redis, f"{self._stream_prefix}{PROBE_TOPIC}:{service}:script")
+                await self.reset_stream(stream, "probe", 0)
+                await self.publish({stream: (0, ())})
+                await self.describe_streams({stream: [group], **groups_by_stream})
+                await self.read({stream: 0}, 1, 0)
+                await self.commit_offsets(group, {stream: 0})
+                await self.trim({stream: 0})
+                offset_key = self._group_key(group, stream, OFFSET_KEY)
+                await self._redis.delete(self._stream_prefix + stream, self._metadata_prefix + stream, offset_key)
         except UnavailableError as error:
+            if isinstance(error.__cause__, NoPermissionError | AuthenticationError):
+                raise StartupError(f"{error.message}; {USERS_HINT}") from None
             if is_misconfiguration(error.__cause__):
                 raise StartupError(f"{error.message}; correct the Redis URL or the server's configuration") from None
             raise
 
-    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
+    async def describe_streams(self, groups_by_stream: Mapping[str, Sequence[str]]) -> Mapping[str, BrokerStreamInfo]:
         """Return the retained event range and consumer offsets of each named Redis stream, omitting unusable ones."""
+        keys = {
+            (stream, group, name): self._group_key(group, stream, name)
+            for stream, groups in groups_by_stream.items()
+            for group in groups
+            for name in GROUP_KEYS
+        }
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
-            for stream in streams:
+            pipeline.eval_ro(READ_GROUP_KEYS_SCRIPT, len(keys), *keys.values())
+            for stream in groups_by_stream:
                 pipeline.xinfo_stream(self._stream_prefix + stream)
                 pipeline.hgetall(self._metadata_prefix + stream)
-            results = await pipeline.execute(raise_on_error=False)
-            for result in results:
+            values, *results = await pipeline.execute(raise_on_error=False)
+            for result in (values, *results):
                 if isinstance(result, Exception) and not _is_missing_stream(result):
                     raise result
-        pairs = zip(results[::2], results[1::2], strict=True)
+        reports: dict[str, dict[tuple[str, str], bytes]] = {stream: {} for stream in groups_by_stream}
+        for (stream, group, name), value in zip(keys, values, strict=True):
+            reports[stream][group, name] = value
         return {
-            stream: _to_stream_info(info, metadata)
-            for stream, (info, metadata) in zip(streams, pairs, strict=True)
+            stream: _to_stream_info(info, metadata, reports[stream])
+            for stream, info, metadata in zip(groups_by_stream, results[::2], results[1::2], strict=True)
             if not isinstance(info, ResponseError)
             and not isinstance(metadata, ResponseError)
             and _entry_number(info["last-generated-id"]) < ENTRY_NUMBER_MAX
         }
 
-    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+    async def reset_stream(self, stream: str, writer: str, after: int, shift: NumberShift = NO_SHIFT) -> None:
         """Replace a Redis stream with an empty one whose next event has the number `after + 1`."""
         key, metadata_key = self._stream_prefix + stream, self._metadata_prefix + stream
+        metadata: dict[Any, Any] = {
+            WRITER_FIELD: writer,
+            EPOCH_FIELD: secrets.token_hex(8),
+            TRIMMED_FIELD: after,
+            SHIFT_UPTO_FIELD: shift.upto,
+            SHIFT_BY_FIELD: shift.by,
+        }
         async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
             pipeline.delete(key, metadata_key)
             # Adding an entry and trimming it leaves an empty stream with the required last ID.
             pipeline.xadd(key, {"": ""}, id=f"{after}-1")
             pipeline.xtrim(key, maxlen=0, approximate=False)
-            pipeline.hset(metadata_key, mapping={WRITER_FIELD: writer, TRIMMED_FIELD: after})
+            pipeline.hset(metadata_key, mapping=metadata)
             await pipeline.execute()
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
@@ -171,9 +212,13 @@ class RedisStreamsBroker:
             last_numbers = await pipeline.execute()
         return dict(zip(batches, last_numbers, strict=True))
 
-    async def confirm_verification(self, requests: Mapping[str, str]) -> None:
-        """Store the ID of the verification request that each Redis stream has passed."""
-        await self._set_metadata(VERIFIED_FIELD, requests)
+    async def confirm_verification(self, requests: Mapping[str, Mapping[str, str]]) -> None:
+        """Store the IDs of the verification requests that each Redis stream has passed."""
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            for stream, requests_by_group in requests.items():
+                for group, request in requests_by_group.items():
+                    pipeline.hset(self._metadata_prefix + stream, VERIFIED_PREFIX + group, request)
+            await pipeline.execute()
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
         """Delete Redis stream entries that all groups have read, and record the offset."""
@@ -197,30 +242,41 @@ class RedisStreamsBroker:
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
         """Store a consumer group's offsets in Redis, and return up to where each stream may have been deleted."""
+        metadata = await self._report(group, OFFSET_KEY, offsets)
+        return {stream: _to_number(fields.get(TRIMMED_FIELD)) for stream, fields in metadata.items()}
+
+    async def find_shift(self, stream: str) -> NumberShift:
+        """Return the newest shift of a Redis stream's numbers."""
+        fields = (await self._read_metadata([stream]))[stream]
+        return NumberShift(_to_number(fields.get(SHIFT_UPTO_FIELD)), _to_number(fields.get(SHIFT_BY_FIELD)))
+
+    async def request_verification(self, group: str, streams: Collection[str]) -> None:
+        """Store a consumer group's new verification request for each Redis stream."""
+        await self._report(group, REQUEST_KEY, dict.fromkeys(streams, secrets.token_hex(8)))
+
+    async def find_unverified(self, group: str, streams: Collection[str]) -> set[str]:
+        """Return the Redis streams for which a group's newest verification request has not been confirmed."""
+        infos = await self.describe_streams({stream: [group] for stream in streams})
+        return {stream for stream in streams if stream not in infos or infos[stream].verification_requests}
+
+    def _group_key(self, group: str, stream: str, name: str) -> str:
+        return f"{self._group_prefix}{group}:{stream}:{name}"
+
+    async def _report(self, group: str, name: str, values: Mapping[str, object]) -> Mapping[str, Mapping[str, str]]:
+        """Write one of a group's keys for the current epoch of each stream, and return the streams' metadata."""
+        metadata = await self._read_metadata(values)
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
-            for stream, number in offsets.items():
-                pipeline.hset(self._metadata_prefix + stream, GROUP_PREFIX + group, str(number))
-                pipeline.hget(self._metadata_prefix + stream, TRIMMED_FIELD)
-            results = await pipeline.execute()
-        return {stream: int(trimmed or 0) for stream, trimmed in zip(offsets, results[1::2], strict=True)}
+            for stream, value in values.items():
+                pipeline.set(self._group_key(group, stream, name), f"{metadata[stream].get(EPOCH_FIELD, '')}:{value}")
+            await pipeline.execute()
+        return metadata
 
-    async def request_verification(self, streams: Collection[str]) -> None:
-        """Store a new verification request in the metadata of each Redis stream."""
-        await self._set_metadata(REQUESTED_FIELD, dict.fromkeys(streams, secrets.token_hex(8)))
-
-    async def find_unverified(self, streams: Collection[str]) -> set[str]:
-        """Return the Redis streams whose newest verification request has not been confirmed."""
+    async def _read_metadata(self, streams: Collection[str]) -> Mapping[str, Mapping[str, str]]:
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream in streams:
                 pipeline.hgetall(self._metadata_prefix + stream)
             results = await pipeline.execute()
-        return {stream for stream, metadata in zip(streams, results, strict=True) if _open_request(metadata)}
-
-    async def _set_metadata(self, name: str, values: Mapping[str, str]) -> None:
-        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
-            for stream, value in values.items():
-                pipeline.hset(self._metadata_prefix + stream, name, value)
-            await pipeline.execute()
+        return dict(zip(streams, map(_decode_hash, results), strict=True))
 
     @asynccontextmanager
     async def _translate_errors(self) -> AsyncIterator[None]:
@@ -255,11 +311,26 @@ def _is_missing_stream(error: Exception) -> bool:
     return isinstance(error, ResponseError) and ("no such key" in str(error) or "WRONGTYPE" in str(error))
 
 
-def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]) -> BrokerStreamInfo:
+def _decode_hash(fields: Mapping[bytes, bytes]) -> Mapping[str, str]:
+    return {_decode(name): _decode(value) for name, value in fields.items()}
+
+
+def _to_number(value: bytes | str | None) -> int:
+    """Parse a number that another service has written. Anything else counts as 0."""
+    text = _decode(value or "")
+    return int(text) if text.isdecimal() and len(text) <= NUMBER_DIGITS_MAX else 0
+
+
+def _to_stream_info(
+    info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes], reports: Mapping[tuple[str, str], bytes]
+) -> BrokerStreamInfo:
+    """Combine a stream's `XINFO`, its metadata, and the values of its groups' keys by group and key name."""
     last, first_entry, last_entry = _entry_number(info["last-generated-id"]), info["first-entry"], info["last-entry"]
-    metadata = {_decode(name): _decode(value) for name, value in raw_metadata.items()}
+    metadata = _decode_hash(raw_metadata)
     last_fields = last_entry[1] if last_entry and _entry_number(last_entry[0]) == last else None
     trimmed_number, _, trimmed_id = metadata.get(TRIMMED_EVENT_FIELD, "").partition(":")
+    epoch = f"{metadata.get(EPOCH_FIELD, '')}:".encode()
+    current = {key: _decode(value.removeprefix(epoch)) for key, value in reports.items() if value.startswith(epoch)}
     return BrokerStreamInfo(
         writer=metadata.get(WRITER_FIELD, ""),
         first=_entry_number(first_entry[0]) if first_entry else last + 1,
@@ -267,19 +338,13 @@ def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]
         # An entry without an ID is not an event, so it counts as a missing one.
         count=info["length"] - (last_fields is not None and b"id" not in last_fields),
         last_event_id=trimmed_id if trimmed_number == str(last) else _decode((last_fields or {}).get(b"id", b"")),
-        group_offsets={
-            name.removeprefix(GROUP_PREFIX): int(value)
-            for name, value in metadata.items()
-            if GROUP_PREFIX in name and value.isdecimal()
+        group_offsets={group: _to_number(value) for (group, name), value in current.items() if name == OFFSET_KEY},
+        verification_requests={
+            group: value
+            for (group, name), value in current.items()
+            if name == REQUEST_KEY and value != metadata.get(VERIFIED_PREFIX + group)
         },
-        verification_request=_open_request(raw_metadata),
     )
-
-
-def _open_request(raw_metadata: Mapping[bytes, bytes]) -> str:
-    """Return the ID of a stream's verification request that is not confirmed yet, or ""."""
-    requested = raw_metadata.get(REQUESTED_FIELD.encode(), b"")
-    return "" if requested == raw_metadata.get(VERIFIED_FIELD.encode()) else _decode(requested)
 
 
 def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
@@ -323,13 +388,14 @@ def _decode_attribute(stream: str, number: int, name: bytes, fields: Mapping[byt
 
 
 def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> DeliveredEvent:
-    event_id, event_type, source, subject, time, traceparent = [
+    # Only the stream proves which service wrote an entry, so the entry's own `source` is ignored.
+    source = f"/services/{publisher_of(stream)}"
+    event_id, event_type, subject, time, traceparent = [
         _decode_attribute(stream, number, name, fields) for name in _ATTRIBUTES
     ]
     data = fields.get(b"data", b"")
-    added_ms = fields.get(b"added", b"")
-    has_timestamp = added_ms.isdigit() and len(added_ms) <= TIMESTAMP_DIGITS_MAX
-    age_seconds = max(now_ms - int(added_ms), 0) / 1000 if has_timestamp else 0.0
+    added_ms = _to_number(fields.get(b"added"))
+    age_seconds = max(now_ms - added_ms, 0) / 1000 if added_ms else 0.0
     return DeliveredEvent(
         event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, age_seconds
     )

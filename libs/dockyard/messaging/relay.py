@@ -9,12 +9,12 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from sqlalchemy import text
+from sqlalchemy import BigInteger, bindparam, text
 
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import DockyardError
-from dockyard.messaging.broker import BrokerPublisher, BrokerStreamInfo
+from dockyard.messaging.broker import BrokerPublisher, BrokerStreamInfo, NumberShift
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.stream_partitioning import published_streams, topic_of
 from dockyard.messaging.topics import Topic
@@ -45,6 +45,9 @@ RECONCILE_RETRY_DELAY_SECONDS = 0.1
 # outbox. The limit is divided among the streams, so a stopped consumer group blocks only the streams that it reads. It
 # also bounds the number of rows that one purge deletes.
 UNREAD_EVENTS_MAX = 100_000
+# The most events that a restored database is assumed to lack. A group's offset that is further ahead is ignored, so
+# that a faulty subscriber cannot use up a stream's numbers.
+FORGOTTEN_EVENTS_MAX = 100_000_000
 
 BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"
 declare_failpoints(BEFORE_PUBLISH, AFTER_PUBLISH)
@@ -61,7 +64,7 @@ INSERT_MISSING_STREAMS = text(
 # whether any event has no number yet.
 SELECT_STREAM_STATES = text(
     """
-    SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, ''),
+    SELECT at.stream, writer, last_number, consumed_up_to, shift_upto, shift_by, coalesce(event_id, ''),
            EXISTS (SELECT FROM outbox WHERE number IS NULL)
       FROM unnest(:streams, :lasts) AS retained (stream, last)
       JOIN outbox_streams AS at USING (stream)
@@ -103,7 +106,7 @@ ADVANCE_CONSUMED_UP_TO = text(
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("numbers"))
 
-# Used when the broker or a consumer has seen events that this database lacks, as after a restore from a backup.
+# Used when the broker has seen events that this database lacks, as after a restore from a backup.
 # Numbering continues after the highest number on either side, and events that may be unread get new numbers.
 # One more number is skipped, so that the broker's stream cannot pass as intact while it has the forgotten events.
 FAST_FORWARD_STREAM = text(
@@ -114,6 +117,19 @@ FAST_FORWARD_STREAM = text(
     """
 )
 CLEAR_NUMBERS = text("UPDATE outbox SET number = NULL WHERE stream = :stream AND number > :after")
+
+# Used when only a consumer group claims to have seen events that this database lacks. The claim cannot be verified, so
+# it must not harm the other groups: the events that may be unread move past the claimed number, and those groups move
+# their offsets by the same amount.
+SHIFT_STREAM = text(
+    """
+    UPDATE outbox_streams
+       SET shift_upto = last_number, shift_by = :number + 1 - consumed_up_to,
+           last_number = last_number + :number + 1 - consumed_up_to, consumed_up_to = :number + 1
+     WHERE stream = :stream AND last_number < :number RETURNING shift_by
+    """
+).bindparams(bindparam("number", type_=BigInteger))
+SHIFT_NUMBERS = text("UPDATE outbox SET number = number + :by WHERE stream = :stream AND number IS NOT NULL")
 
 # Deletes events that every group has consumed. The lower bound avoids scanning rows deleted by an earlier purge.
 PURGE = text(
@@ -132,6 +148,8 @@ class OutboxStreamState:
         writer: Random ID that identifies this outbox as the stream's publisher.
         last_number: The highest number assigned to an event.
         consumed_up_to: The offset that every consumer group has reached.
+        shift_upto: The last number before the newest shift of the stream's numbers.
+        shift_by: The amount of that shift, or 0 if there was none.
         last_event_id: ID of the outbox event that has the broker's last number, or "" if there is none.
         has_new_events: True if the outbox has events, of any stream, that are not numbered yet.
     """
@@ -139,21 +157,28 @@ class OutboxStreamState:
     writer: str
     last_number: int
     consumed_up_to: int
+    shift_upto: int = 0
+    shift_by: int = 0
     last_event_id: str = ""
     has_new_events: bool = False
 
-    def highest_unknown_number(self, info: BrokerStreamInfo) -> int:
-        """Return the highest event number that consumers may have seen but the outbox database lacks, or 0.
-
-        A nonzero result means that the database has diverged from the broker, as after a restore from a backup.
-        """
-        has_diverged = info.last_event_id and (
+    def has_diverged(self, info: BrokerStreamInfo) -> bool:
+        """Return whether the broker has had events that the outbox database lacks, as after a restore from a backup."""
+        return bool(info.last_event_id) and (
             info.last > self.last_number or self.last_event_id not in ("", info.last_event_id)
         )
-        return max(
-            info.last if has_diverged else 0,
-            *(number for number in info.group_offsets.values() if number > self.last_number),
-            0,
+
+    def highest_claimed_number(self, info: BrokerStreamInfo) -> int:
+        """Return the highest offset of a consumer group that the outbox database has not reached, or 0."""
+        offsets = info.group_offsets.values()
+        return max((number for number in offsets if 0 < number - self.last_number <= FORGOTTEN_EVENTS_MAX), default=0)
+
+    def has_shift_ended(self, info: BrokerStreamInfo, groups: Sequence[str]) -> bool:
+        """Return whether every group has followed the newest shift. Only one is remembered, so the next must wait."""
+        return (
+            not self.shift_by
+            or self.consumed_up_to > self.shift_upto + self.shift_by
+            or all(info.group_offsets.get(group, 0) > self.shift_upto for group in groups)
         )
 
 
@@ -261,7 +286,7 @@ class OutboxRelay:
         try:
             # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
             # cannot make the broker appear to be ahead.
-            infos = await self._broker.describe_streams(list(self._groups_by_stream))
+            infos = await self._broker.describe_streams(self._groups_by_stream)
         except DockyardError:
             await self._report_lag(is_idle=False)
             raise
@@ -275,7 +300,7 @@ class OutboxRelay:
                 stream, state, infos.get(stream)
             )
         if requests := {
-            stream: info.verification_request for stream, info in infos.items() if info.verification_request
+            stream: info.verification_requests for stream, info in infos.items() if info.verification_requests
         }:
             await self._broker.confirm_verification(requests)
         await self._purge(self._consumed_up_to)
@@ -293,15 +318,21 @@ class OutboxRelay:
         Returns:
             The stream's last number at the broker, and the offset that every consumer group has reached.
         """
-        if info is not None and info.writer == state.writer and (number := state.highest_unknown_number(info)):
-            state = await self._fast_forward(stream, state, number)
+        groups = self._groups_by_stream[stream]
+        if info is not None and info.writer == state.writer:
+            claimed = state.highest_claimed_number(info)
+            if state.has_diverged(info):
+                state = await self._fast_forward(stream, state, max(info.last, claimed))
+            elif claimed and state.has_shift_ended(info, groups):
+                state = await self._shift(stream, claimed)
         if info is None or not info.is_intact(state.writer, state.consumed_up_to, state.last_number):
             await self._reset_stream(stream, state, info)
             return state.consumed_up_to, state.consumed_up_to
         # A failover of the broker can bring back events that were trimmed.
         self._purged[stream] = min(self._purged[stream], info.first - 1)
-        # A group without a committed offset is at 0.
-        offsets = {group: info.group_offsets.get(group, 0) for group in self._groups_by_stream[stream]}
+        # A group without a committed offset, or with one that the outbox has not reached, is at 0.
+        reached = {group: number for group, number in info.group_offsets.items() if number <= state.last_number}
+        offsets = {group: reached.get(group, 0) for group in groups}
         self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
         return info.last, max(state.consumed_up_to, min([*offsets.values(), info.last]))
 
@@ -335,7 +366,8 @@ class OutboxRelay:
         if state.last_number > state.consumed_up_to:
             extra = {"stream": stream, "after": state.consumed_up_to, "upto": state.last_number, "found": str(info)}
             log.warning("relay is republishing events that the broker has lost", extra=extra)
-        await self._broker.reset_stream(stream, state.writer, state.consumed_up_to)
+        shift = NumberShift(state.shift_upto, state.shift_by)
+        await self._broker.reset_stream(stream, state.writer, state.consumed_up_to, shift)
 
     async def _fast_forward(self, stream: str, state: OutboxStreamState, number: int) -> OutboxStreamState:
         extra = {"stream": stream, "last_number": state.last_number, "broker_number": number}
@@ -347,6 +379,17 @@ class OutboxRelay:
             last_number = await connection.scalar(FAST_FORWARD_STREAM, {"stream": stream, "number": number})
             await connection.execute(CLEAR_NUMBERS, {"stream": stream, "after": state.consumed_up_to})
         return OutboxStreamState(state.writer, last_number, last_number)
+
+    async def _shift(self, stream: str, number: int) -> OutboxStreamState:
+        log.error(
+            "relay is renumbering a stream that a subscriber is ahead of; check whether the database was restored",
+            extra={"stream": stream, "subscriber_number": number},
+        )
+        async with self._database.transaction() as connection:
+            if by := await connection.scalar(SHIFT_STREAM, {"stream": stream, "number": number}):
+                await connection.execute(SHIFT_NUMBERS, {"stream": stream, "by": by})
+            ((_, *columns),) = await connection.execute(SELECT_STREAM_STATES, {"streams": [stream], "lasts": [0]})
+        return OutboxStreamState(*columns)
 
     async def _purge(self, offsets: Mapping[str, int]) -> None:
         """Delete consumed events. The broker goes first, so an event that has left the outbox has left both."""

@@ -1,11 +1,12 @@
 """A service's declared topics and subscriptions, from which its relay and consumers are started."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from dockyard.core.context import ServiceContext
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.publisher import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.stream_partitioning import published_streams, subscribed_streams
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
 from dockyard.messaging.topics import Topic
 from dockyard.telemetry.logs import get_logger
@@ -51,7 +52,12 @@ class ServiceMessaging:
         """
         if not (self.published or self.subscriptions):
             return
-        broker = await _open_broker(context)
+        read = {
+            stream: [topic.consumer_group(self._service)]
+            for topic in self.subscriptions
+            for stream in subscribed_streams(topic)
+        }
+        broker = await _open_broker(context, {**read, **published_streams(self._service, self.published)})
         context.get(Publisher).start(self.published, broker)
         if broker is None:
             return
@@ -84,11 +90,13 @@ def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:
     return not ungrouped
 
 
-async def _open_broker(context: ServiceContext) -> RedisStreamsBroker | None:
+async def _open_broker(
+    context: ServiceContext, groups_by_stream: Mapping[str, Sequence[str]]
+) -> RedisStreamsBroker | None:
     if not context.settings.redis_url:
         log.warning("messaging is off because redis_url is not set: events stay in the outbox, and none are consumed")
         return None
     broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace)
     context.exit_stack.push_async_callback(broker.close)
-    await broker.check()
+    await broker.check(context.name, groups_by_stream)
     return broker

@@ -26,6 +26,11 @@ def topic_of(stream: str) -> str:
     return stream.partition(":")[0]
 
 
+def publisher_of(stream: str) -> str:
+    """Return the name of the service that publishes a broker stream."""
+    return stream.split(":")[1]
+
+
 def published_streams(publisher: str, topics: Iterable[Topic]) -> Mapping[str, Sequence[str]]:
     """Map each broker stream that a service publishes among `topics` to the consumer groups that read that stream."""
     return {

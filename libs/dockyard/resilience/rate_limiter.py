@@ -24,6 +24,8 @@ REDIS_TIMEOUT_SECONDS = 0.1
 # After a failed call, requests are limited locally for this long before Redis is tried again.
 FALLBACK_DURATION_SECONDS = 1.0
 LOCAL_CLIENTS_MAX = 100_000
+# To be formatted with the namespace and the service's name.
+KEY_PREFIX = "{}:rate:{}"
 
 # `dockyard.resilience.gcra.decide` for a batch of requests. KEYS: the arrival time of each request's client. ARGV: the
 # window and the interval of each request's policy, in microseconds. Returns `RateLimitDecision.ahead_us` for each.
@@ -85,7 +87,7 @@ class LocalRateLimiter:
 async def open_rate_limiter(url: str, namespace: str, name: str, clock: Clock) -> AsyncIterator["RedisRateLimiter"]:
     """Open a Redis rate limiter whose keys start with the installation's namespace. It connects on first use."""
     async with open_redis(url) as redis:
-        limiter = RedisRateLimiter(redis, f"{namespace}:rate:{name}", clock)
+        limiter = RedisRateLimiter(redis, KEY_PREFIX.format(namespace, name), clock)
         yield limiter
         await limiter.drain()
 

@@ -27,8 +27,8 @@ TIMEOUT_SECONDS = 15.0
 CONNECT_TIMEOUT_SECONDS = 3.0
 CONNECTION_AGE_SECONDS_MAX = 30.0
 CONNECTIONS_MAX = 8
-# XTRIM MINID appeared in this version.
-VERSION_MIN = (6, 2)
+# Read-only key permissions (`%R~`) and EVAL_RO appeared in this version.
+VERSION_MIN = (7, 0)
 
 # redis-py lets a URL override any argument, including the timeouts and the response format that we depend on.
 URL_OPTIONS = ("db", "username", "password", "protocol", "client_name")
@@ -142,7 +142,7 @@ def _check_url(url: str) -> None:
             raise StartupError(f"the Redis URL has {option}={value}, which is not a file")
 
 
-async def check_server(redis: Redis, namespace: str) -> None:
+async def check_server(redis: Redis, scratch_key: str) -> None:
     """Check that the server is a writable, unclustered Redis that runs scripts and does not evict streams.
 
     Raises:
@@ -155,7 +155,7 @@ async def check_server(redis: Redis, namespace: str) -> None:
         info = {}
     if problem := unsupported_configuration(info):
         raise StartupError(f"{describe_server(redis)} {problem}")
-    await redis.register_script(_WRITE_PROBE)([f"{namespace}:probe"])
+    await redis.register_script(_WRITE_PROBE)([scratch_key])
 
 
 def unsupported_configuration(info: Mapping[str, Any]) -> str:

@@ -1,6 +1,9 @@
 """The commands that prepare a deployment: `dockyard deploy generate`, `secrets create` and `databases create`."""
 
 import asyncio
+import sys
+from contextlib import redirect_stdout
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -10,7 +13,15 @@ from rich.console import Group
 from dockyard.runtime.url_validation import is_host_port
 from dockyard_cli.deployment import apply_changes, find_changes
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
-from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result, print_stderr
+from dockyard_cli.options_and_output import (
+    EXIT_FAILED,
+    JsonOption,
+    exit_codes_help,
+    print_line,
+    print_result,
+    print_stderr,
+)
+from dockyard_cli.redis_rules import SENTINEL_RULES, service_rules
 from dockyard_cli.system import System
 from dockyard_cli.tables import PlainTextLine
 
@@ -30,6 +41,7 @@ def register(app: typer.Typer) -> None:
     app.add_typer(deploy, name="deploy")
     secrets = typer.Typer(help="Generate a deployment's passwords, keys and certificates.", no_args_is_help=True)
     secrets.command(name="create")(create_secrets)
+    secrets.command(name="redis-users")(print_redis_users)
     app.add_typer(secrets, name="secrets")
     databases = typer.Typer(help="Create a deployment's PostgreSQL roles and databases.", no_args_is_help=True)
     databases.command(name="create")(create_databases)
@@ -78,11 +90,14 @@ def create_secrets(
 ) -> None:
     """Generate a deployment's missing passwords and keys.
 
-    Existing secrets are kept, except that --tls replaces the TLS certificates.
+    Existing secrets are kept, except that --tls replaces the TLS certificates. The Redis users get the rules for the
+    services' current topics.
     """
-    secrets = SecretsDirectory(directory, System.find())
+    system = System.find()
+    secrets = SecretsDirectory(directory, system)
     paths = (
         *secrets.generate(PostgresAndRedisAddresses(postgres, redis)),
+        *secrets.write_redis_users(partial(_get_redis_rules, system)),
         *(secrets.create_development_key() if development_key else ()),
         *(secrets.issue_certificates() if tls else ()),
     )
@@ -90,6 +105,34 @@ def create_secrets(
     print_result(
         {"directory": str(directory), "created": created}, as_json, lambda: f"{len(created)} new secrets in {directory}"
     )
+
+
+def print_redis_users(
+    directory: DirectoryArgument,
+    sentinel: Annotated[bool, typer.Option("--sentinel", help="Print the commands for a sentinel.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Print the Redis commands that create or update each service's user.
+
+    Run them on the primary and on every replica, because Redis does not replicate users. They contain the hashes of the
+    passwords in the secrets directory.
+    """
+    system = System.find()
+    get_rules = (lambda _namespace, _name: SENTINEL_RULES) if sentinel else partial(_get_redis_rules, system)
+    commands = [f"ACL SETUSER {user}" for user in SecretsDirectory(directory, system).define_redis_users(get_rules)]
+    if as_json:
+        print_result({"commands": commands}, as_json, lambda: "")
+        return
+    for command in commands:
+        print_line(command)
+
+
+def _get_redis_rules(system: System, namespace: str, name: str) -> str:
+    # Imported lazily, because it loads the whole framework.
+    from dockyard_cli.asyncapi.document import import_service  # noqa: PLC0415
+
+    with redirect_stdout(sys.stderr):  # The service's modules may print.
+        return service_rules(namespace, import_service(system, name))
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:

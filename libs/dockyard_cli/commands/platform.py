@@ -74,7 +74,8 @@ def restart(
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
     callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
     names = which or callers_first[::-1]
-    asyncio.run(migrate_all(system, {name: get_urls(platform.state, name) for name in names}, print_progress))
+    urls = {name: get_urls(platform.state, name) for name in names}
+    asyncio.run(migrate_all(system, urls, print_progress, instance=platform.home))
     pids = {}
     states = platform.state.running
     for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:

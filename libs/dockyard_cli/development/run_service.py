@@ -1,7 +1,8 @@
 """The entry point of a service under `dockyard dev`: `python -m dockyard_cli.development.run_service HOME SERVICE`.
 
 It differs from `python -m dockyard PACKAGE` in three ways. It records the source files that the service imports,
-reports an import error in one line, and migrates the database, which saves starting a second interpreter.
+reports an import error in one line, and migrates the database and updates the Redis user, which saves starting a
+second interpreter.
 """
 
 import gc
@@ -45,7 +46,7 @@ def _main(home_path: str, name: str) -> int:
     from dockyard_cli.local import state
     from dockyard_cli.local.migrate import get_urls
     from dockyard_cli.local.platform_home import PlatformHomeDirectory
-    from dockyard_cli.local.run_migrations import migrate_or_exit
+    from dockyard_cli.local.run_migrations import grant_redis_access_or_exit, migrate_or_exit
 
     home = PlatformHomeDirectory(Path(home_path))
     current = state.load(home)
@@ -56,6 +57,7 @@ def _main(home_path: str, name: str) -> int:
         data_directory = home_path if "postgres" in current.running else ""
         if asyncio.run(migrate_or_exit(system, name, get_urls(current, name), data_directory)):
             print("migrated the database")
+        asyncio.run(grant_redis_access_or_exit(system, name, home))
         return serve.main(serve.load_definition(system.services[name].package), [])
 
 

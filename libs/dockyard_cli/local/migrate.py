@@ -17,6 +17,7 @@ from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import DatabaseUrls
 from dockyard_cli.local.forked_module import run_module_and_exit
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.state import RecordedPlatformState
 from dockyard_cli.system import System
 
@@ -32,6 +33,7 @@ class MigrationTask:
     system: System
     urls: dict[str, DatabaseUrls]
     home: str
+    instance: str
 
 
 def get_urls(state: RecordedPlatformState, service: str) -> DatabaseUrls:
@@ -46,6 +48,7 @@ async def migrate_all(
     home: Path | None = None,
     *,
     fork: bool = False,
+    instance: PlatformHomeDirectory | None = None,
 ) -> None:
     """Run the pending schema migrations on each service database in `urls`.
 
@@ -56,6 +59,7 @@ async def migrate_all(
         home: The data directory to name in the error message if its databases cannot be migrated. None if the
             databases are stored elsewhere.
         fork: True to fork the child from this process, instead of starting a new interpreter.
+        instance: The instance in which to create or update the services' Redis users, which depend on their topics.
 
     Raises:
         HostEnvironmentError: If a service cannot be imported or its database cannot be migrated.
@@ -68,7 +72,9 @@ async def migrate_all(
     )
     try:
         output, errors = await child.communicate(
-            msgspec.json.encode(MigrationTask(system, dict(urls), str(home or "")))
+            msgspec.json.encode(
+                MigrationTask(system, dict(urls), str(home or ""), str(instance.path if instance else ""))
+            )
         )
     except asyncio.CancelledError:
         child.kill()

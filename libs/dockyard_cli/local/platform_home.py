@@ -67,6 +67,13 @@ class PlatformHomeDirectory:
         """Return the file in which a service under `dockyard dev` lists the source files that it has imported."""
         return self.path / f"{service}.imports"
 
+    def redis_user(self, service: str) -> Path:
+        """Return the file that defines a service's Redis user."""
+        return self.path / f"{service}.redis-user"
+
+    def redis_users(self) -> list[Path]:
+        return sorted(self.path.glob(self.redis_user("*").name))
+
     def create(self) -> None:
         """Create the data directory and its log directory if they do not exist.
 

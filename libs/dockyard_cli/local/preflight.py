@@ -69,7 +69,7 @@ async def check_redis(url: str, namespace: str) -> None:
     try:
         broker = RedisStreamsBroker.open(url, namespace)
         try:
-            await broker.probe()
+            await broker.probe("supervisor", {})
         finally:
             await broker.close()
     except StartupError as error:

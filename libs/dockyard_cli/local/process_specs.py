@@ -14,7 +14,7 @@ from pathlib import Path
 from dockyard.runtime.outbound_proxy import no_proxy_with_loopback
 from dockyard_cli.credentials import TOKEN_ENV
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import postgres, redis
+from dockyard_cli.local import postgres, redis, redis_users
 from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV
 from dockyard_cli.local.os_user import check_reachable, server_user
@@ -132,7 +132,7 @@ def postgres_spec(
     )
 
 
-def redis_spec(config: redis.RedisConfig) -> SupervisedProcessSpec:
+def redis_spec(home: PlatformHomeDirectory, config: redis.RedisConfig) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping Redis.
 
     Raises:
@@ -149,7 +149,7 @@ def redis_spec(config: redis.RedisConfig) -> SupervisedProcessSpec:
     return SupervisedProcessSpec(
         name="redis",
         log=config.log,
-        spawn=lambda: redis.spawn_redis(program, config),
+        spawn=lambda: redis.spawn_redis(program, config, redis_users.load_definitions(home)),
         readiness_probe=is_ready,
         liveness_probe=is_responsive,
         stop_signals=((signal.SIGTERM, redis.STOP_TIMEOUT_SECONDS),),

@@ -5,6 +5,7 @@ import re
 import secrets
 import signal
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -13,8 +14,8 @@ from dockyard_cli.local.child_process import ChildProcessCommand, start_child
 from dockyard_cli.local.server_executables import find_executables, read_version
 from dockyard_cli.system import HOST
 
-# The first version with XAUTOCLAIM.
-VERSION_MIN = (6, 2)
+# The first version with read-only key permissions, which the services' users need.
+VERSION_MIN = (7, 0)
 STOP_TIMEOUT_SECONDS = 5.0
 _VERSION = re.compile(r"v=(\d+)\.(\d+)")
 
@@ -50,13 +51,16 @@ def find_redis(search_path: str) -> Path:
         if version and (int(version[1]), int(version[2])) >= VERSION_MIN:
             return program
     raise HostEnvironmentError(
-        "Redis 6.2 or newer is required, but none was found: "
+        "Redis 7 or newer is required, but none was found: "
         "install it, run `dockyard install-servers`, or set DOCKYARD_REDIS_URL"
     )
 
 
-def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
-    """Start Redis without waiting for it. Poll `is_responsive` to detect readiness."""
+def spawn_redis(program: Path, config: RedisConfig, users: Sequence[str] = ()) -> "subprocess.Popen[bytes]":
+    """Start Redis without waiting for it. Poll `is_responsive` to detect readiness.
+
+    `users` has the arguments of `ACL SETUSER` for each user besides the default one, which is the administrator.
+    """
     return start_child(
         ChildProcessCommand(
             # Pass the configuration on standard input, because every user can read a process's arguments.
@@ -65,7 +69,7 @@ def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]"
             parent_death_signal=signal.SIGKILL,
             environ={"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"},
             directory=config.directory,
-            stdin=_render_config(config),
+            stdin=_render_config(config) + "".join(f"user {user}\n" for user in users),
         )
     )
 

@@ -9,8 +9,11 @@ from pathlib import Path
 import msgspec
 
 from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import DatabaseUrls
 from dockyard_cli.local.migrate import MIGRATED_MARKER, MigrationTask
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.redis_users import grant_access
 from dockyard_cli.system import System, SystemFileError
 
 GC_THRESHOLD = 1_000_000
@@ -43,6 +46,14 @@ async def migrate_or_exit(system: System, name: str, urls: DatabaseUrls, home: s
         sys.exit(f"the schema of {name} could not be migrated: {describe_error(error, system)}")
 
 
+async def grant_redis_access_or_exit(system: System, name: str, home: PlatformHomeDirectory) -> None:
+    """Give an imported service's Redis user the rules for its topics, or exit with a description of the failure."""
+    try:
+        await grant_access(home, name, system.import_module(f"{system.services[name].package}.main").service)
+    except HostEnvironmentError as error:
+        sys.exit(f"the Redis user of {name} could not be created: {error}")
+
+
 def describe_error(error: Exception, system: System) -> str:
     """Describe an error in one line, which ends with the innermost place in the system's own code, if there is one."""
     if isinstance(error, SyntaxError) and error.filename:
@@ -61,6 +72,8 @@ def _main() -> None:
     for name in (name for group in task.system.callers_first() for name in group if name in task.urls):
         if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home)):
             print(MIGRATED_MARKER + name, flush=True)
+        if task.instance:
+            asyncio.run(grant_redis_access_or_exit(task.system, name, PlatformHomeDirectory(Path(task.instance))))
 
 
 if __name__ == "__main__":

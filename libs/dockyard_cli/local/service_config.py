@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.ports import is_free
+from dockyard_cli.local.redis_users import get_user
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
 from dockyard_cli.system import ServiceSpec, System
 
@@ -112,7 +113,9 @@ def process_environ(
     """
     assert state.system is not None
     service, overrides = state.system.services[service_name(name)], overrides or {}
-    urls = state.database_urls[service.name], state.redis_url, state.otlp_endpoint
+    redis_user = get_user(state.persistent, service.name)
+    redis_url = redis_user.log_in(state.redis_url) if state.has_redis_users else state.redis_url
+    urls = state.database_urls[service.name], redis_url, state.otlp_endpoint
     managed = service_environ(name, state.system, *urls, state.persistent)
     if has_issuer(service, overrides):
         managed.pop(f"{service.env_prefix}AUTH_DEVELOPMENT_KEY", None)

@@ -92,6 +92,8 @@ class RecordedPlatformState:
     phase: str = "down"
     supervisor: ProcessIdentity | None = None
     redis_url: str = field(default="", repr=False)
+    # False if an external Redis does not allow creating users. The services then share the login in `redis_url`.
+    has_redis_users: bool = False
     postgres_url: str = field(default="", repr=False)
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
     # For migrations. It lacks the services whose databases have only one role.

@@ -24,7 +24,7 @@ from dockyard.runtime.process_liveness import identify_process
 from dockyard.runtime.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import control_requests, logfiles, orphans, state
+from dockyard_cli.local import control_requests, logfiles, orphans, redis_users, state
 from dockyard_cli.local.database_cluster import load_cluster
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
 from dockyard_cli.local.forked_module import preload_framework
@@ -64,6 +64,8 @@ from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatform
 LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # Interval between attempts to write the state file after a failure.
 SAVE_RETRY_INTERVAL_SECONDS = 1.0
+# How often the services' users are looked for in an external Redis, which may have restarted.
+REDIS_USERS_INTERVAL_SECONDS = 1.0
 FAST_RESTART_POLICY = RestartPolicy(delay_seconds_max=0.05)
 SERVER_STOP_STAGES = (("redis", "traces"), ("postgres",))
 
@@ -185,6 +187,7 @@ class Supervisor:
         for loop in (self._rotate_logs, self._handle_requests, self._retry_save):
             self._start_task(group, loop.__name__, loop)
         await self._start_servers(group)
+        await self._prepare_redis_users(group)
         ports = assign_replica_ports(self._names, persistent.replica_ports, self._reservations.reserve_or_pick)
         self._update_state(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
         await self._provision_databases(tuple(services))
@@ -225,11 +228,13 @@ class Supervisor:
         persistent = self._save_secrets(assign_ports_and_passwords(persistent, self._reservations))
         monitors: list[RestartingProcessMonitor] = []
         redis_url, postgres_url = options.redis_url, options.postgres_url
+        for path in self._home.redis_users():
+            path.unlink()
         if redis_url:
             await check_redis(redis_url, persistent.redis_namespace)
         else:
             redis_url = redis_config(self._home, persistent).url
-            monitors.append(self._start_monitor(group, redis_spec(redis_config(self._home, persistent))))
+            monitors.append(self._start_monitor(group, redis_spec(self._home, redis_config(self._home, persistent))))
             # Yield to the event loop, so that Redis starts while initdb blocks it.
             await asyncio.sleep(0)
         if options.high_availability is not None:
@@ -251,6 +256,24 @@ class Supervisor:
         self._update_state(
             replace(self._state, redis_url=redis_url, postgres_url=postgres_url, otlp_endpoint=otlp_endpoint)
         )
+
+    async def _prepare_redis_users(self, group: asyncio.TaskGroup) -> None:
+        """Decide whether each service gets its own Redis user, and create those of the excepted services."""
+        url, namespace = self._options.redis_url, self._state.persistent.redis_namespace
+        has_users = not url or await redis_users.can_create_users(url, namespace)
+        self._update_state(replace(self._state, has_redis_users=has_users))
+        if not has_users:
+            self._report("the services share one Redis login, because DOCKYARD_REDIS_URL does not allow ACL SETUSER")
+        elif url:
+            self._start_task(group, "redis users", self._restore_redis_users)
+        for name in self._options.excepted:
+            await redis_users.grant_access(self._home, name, None)
+
+    async def _restore_redis_users(self) -> None:
+        while True:
+            await self._clock.sleep(REDIS_USERS_INTERVAL_SECONDS)
+            with suppress(HostEnvironmentError):  # The services log that Redis rejects them.
+                await redis_users.restore_users(self._home, self._state)
 
     async def _start_cluster(self, group: asyncio.TaskGroup, options: Mapping[str, Any]) -> str:
         """Start the PostgreSQL cluster of the system's plugin, wait until it is ready, and return its admin URL."""
@@ -296,7 +319,7 @@ class Supervisor:
             urls |= await provision_databases(admin_url, [spec for spec in specs if spec.service in outside])
         if self._options.migrate and not self._options.development:
             home = None if self._options.postgres_url else self._home.path
-            await migrate_all(self._system, urls, self._report, home, fork=self._should_fork())
+            await migrate_all(self._system, urls, self._report, home, fork=self._should_fork(), instance=self._home)
         service_urls = {name: found.service for name, found in urls.items()}
         owner_urls = {name: found.owner for name, found in urls.items() if found.owner}
         self._update_state(replace(self._state, database_urls=service_urls, database_owner_urls=owner_urls))

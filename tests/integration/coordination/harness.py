@@ -13,7 +13,7 @@ import httpx
 import redis
 
 from dockyard.messaging.event_envelopes import OutgoingEvent
-from dockyard.messaging.redis_streams import GROUP_PREFIX, METADATA_PREFIX, STREAM_PREFIX
+from dockyard.messaging.redis_streams import GROUP_PREFIX, OFFSET_KEY, STREAM_PREFIX
 from dockyard.messaging.stream_partitioning import published_streams, stream_for
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli import HOST
@@ -475,12 +475,16 @@ class CoordinationHarness:
         for source in MESSAGING_SERVICES:
             for stream, groups in published_streams(source, TOPICS).items():
                 for group in groups:
-                    self.redis.hdel(self._metadata_key(stream), GROUP_PREFIX + group)
+                    self.redis.delete(self._offset_key(group, stream))
         for service in MESSAGING_SERVICES:
             self.start(service)
 
-    def _metadata_key(self, stream: str) -> str:
-        return METADATA_PREFIX.format(self.platform.redis_namespace) + stream
+    def _offset_key(self, group: str, stream: str) -> str:
+        return f"{GROUP_PREFIX.format(self.platform.redis_namespace)}{group}:{stream}:{OFFSET_KEY}"
+
+    def _committed_offset(self, group: str, stream: str) -> int:
+        value: Any = self.redis.get(self._offset_key(group, stream))
+        return int(value.partition(b":")[2]) if value else 0
 
     def wait_until_consumed(self, unavailable_service: str = "") -> None:
         """Wait until every consumer group has consumed all events, except the groups of `unavailable_service`."""
@@ -499,7 +503,7 @@ class CoordinationHarness:
         would not show whether a restarted consumer has run.
         """
         offsets = {
-            (group, stream): int(self.redis.hget(self._metadata_key(stream), GROUP_PREFIX + group) or 0)
+            (group, stream): self._committed_offset(group, stream)
             for source in MESSAGING_SERVICES
             for stream, groups in published_streams(source, TOPICS).items()
             for group in groups

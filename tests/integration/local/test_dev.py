@@ -136,6 +136,7 @@ def test_dev_follows_saved_files_until_ctrl_c(project: Project) -> None:
     check_error_at_first_start(project)
     check_new_migration_is_applied(project)
     check_bytecode_is_not_stale(project)
+    check_new_subscription_gets_access(project)
     check_system_file_is_reloaded(project)
     check_shared_module_restarts_only_its_users(project)
 
@@ -177,6 +178,21 @@ def check_bytecode_is_not_stale(project: Project) -> None:
     project.expect("flights is serving", 2)
     assert project.request("flights", "GET", "/query") == "two"
     assert project.pids("trips", "hotels") == others
+
+
+def check_new_subscription_gets_access(project: Project) -> None:
+    """Check that a service starts with a new subscription, which it refuses unless its Redis user has the rules."""
+    starts = project.read("dev").count("hotels is serving")
+    subscription = """
+from contracts import TripBooked
+from dockyard.messaging import Topic
+
+
+@service.subscribe(Topic("news", events=[TripBooked], publishers=["trips"], subscribers=["hotels"]), TripBooked)
+async def read_news(tx: Transaction, event: TripBooked) -> None: ...
+"""
+    project.edit("hotels/main.py", '/ "migrations")\n', f'/ "migrations")\n{subscription}')
+    project.expect("hotels is serving", starts + 1)
 
 
 def check_system_file_is_reloaded(project: Project) -> None:

@@ -165,8 +165,10 @@ def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
     assert len(created) == len(set(created))
     owners = {path.parent.name: urlsplit(path.read_text()).path for path in tmp_path.glob("*/database_url")}
     assert {name: urlsplit(url).path for name, url in target_database_urls(tmp_path).items()} == owners
-    password = urlsplit((tmp_path / "order" / "redis_url").read_text()).password
-    assert (tmp_path / "redis" / "redis.conf").read_text() == f"requirepass {password}\n"
+    for path in tmp_path.glob("*/redis_url"):
+        assert (
+            urlsplit(path.read_text()).username == f"{path.with_name('redis_namespace').read_text()}-{path.parent.name}"
+        )
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Any
 
 import asyncpg
-from redis.asyncio import Redis
 from sqlalchemy import text
 
 from dockyard.db.connection import Connection
@@ -21,6 +20,7 @@ from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
 from dockyard.messaging.stream_partitioning import stream_for
 from dockyard.messaging.topics import Topic
 from dockyard.runtime.clock import Clock
+from dockyard.runtime.redis_client import open_redis
 from tests.fakes.manual_clock import ManualClock
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -61,7 +61,7 @@ class MessagingHarness:
         self.clock = InstantSleepClock()
         self.database = Database.open(url, 8, "test")
         self.broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
-        self.redis = Redis.from_url(redis_url)
+        self.redis = open_redis(redis_url)
         # The ids of the events whose handler raises, and a hook that runs before each event is applied.
         self.poison: set[str] = set()
         self.before_apply: Callable[[Connection, DeliveredEvent], Any] = no_op

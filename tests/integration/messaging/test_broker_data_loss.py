@@ -118,7 +118,9 @@ async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness
         await harness.deliver()
     await LOSSES[loss](harness.redis)
     await harness.publish()
-    info = (await harness.broker.describe_streams([STREAM_KEY.removeprefix(PREFIX)]))[STREAM_KEY.removeprefix(PREFIX)]
+    info = (await harness.broker.describe_streams({STREAM_KEY.removeprefix(PREFIX): []}))[
+        STREAM_KEY.removeprefix(PREFIX)
+    ]
     assert (info.last, info.is_intact(info.writer, 5, 5)) == (5, True)
     await harness.send(*numbered_events(2, after=5))
     await harness.deliver()

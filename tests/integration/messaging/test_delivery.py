@@ -10,6 +10,7 @@ from asyncpg import UndefinedTableError
 
 from dockyard.db.connection import Connection
 from dockyard.errors import InDoubtError, LockTimeoutError, UnavailableError
+from dockyard.messaging.broker import NO_SHIFT, NumberShift
 from dockyard.messaging.consumer import CONFLICT_BACKOFF_SECONDS, LOCK_TIMEOUT_MS
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import Inbox
@@ -73,10 +74,10 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
     """Check that events apply once and in order when a paused outbox relay resets a Redis stream to a stale offset."""
 
     class PauseBeforeResetBroker(RedisStreamsBroker):
-        async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+        async def reset_stream(self, stream: str, writer: str, after: int, shift: NumberShift = NO_SHIFT) -> None:
             if pending:
                 await pending.pop()
-            await super().reset_stream(stream, writer, after)
+            await super().reset_stream(stream, writer, after, shift)
 
     async def run_other_replicas() -> None:
         await harness.deliver()

@@ -28,8 +28,6 @@ from tests.waiting import until
 
 STREAM = "trips:trips:0"
 PASSWORD = "hunter2"
-# The rule in docs/deployment.md.
-DOCUMENTED_ACL = "+@read +@write +@scripting +@transaction +@connection +time +info"
 
 RedisServerStarter = Callable[..., Awaitable[int]]
 
@@ -115,7 +113,7 @@ class RedisFailoverProxy:
 async def check(redis_url: str) -> None:
     broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
     try:
-        await broker.check()
+        await broker.check("trips", {})
     finally:
         await broker.close()
 
@@ -215,7 +213,7 @@ async def test_a_wrong_password_is_reported_without_showing_it(
     "directive",
     [
         "maxmemory-policy volatile-lru",
-        f"user default on nopass ~{NAMESPACE}:* {DOCUMENTED_ACL}",
+        f"user default on nopass ~{NAMESPACE}:* +@read +@write +@scripting +@transaction +@connection +time +info",
         "user default on nopass ~* +@all -@dangerous",
     ],
 )
@@ -225,7 +223,7 @@ async def test_a_usable_server_passes_and_keeps_no_scratch_stream(
     port = await start_server(directive)
     await check_redis(url(port), NAMESPACE)
     async with open_redis(url(port)) as client:
-        assert [key async for key in client.scan_iter() if key != f"{NAMESPACE}:probe".encode()] == []
+        assert [key async for key in client.scan_iter() if not key.endswith(b":script")] == []
 
 
 @pytest.mark.parametrize("directive", ["maxmemory 1", "min-replicas-to-write 1"])
@@ -236,7 +234,7 @@ async def test_a_service_starts_while_the_server_temporarily_rejects_writes(
     assert "starting without the message broker" in caplog.messages
 
 
-@pytest.mark.parametrize(("version", "is_rejected"), [("6.0.20", True), ("6.2.0", False), ("10.0.1", False)])
+@pytest.mark.parametrize(("version", "is_rejected"), [("6.2.14", True), ("7.0.0", False), ("10.0.1", False)])
 def test_an_old_version_is_rejected(version: str, is_rejected: bool) -> None:
     assert (version in unsupported_configuration({"redis_version": version})) == is_rejected
 
@@ -300,4 +298,4 @@ async def test_installations_with_different_namespaces_share_no_events(clean_red
         assert await production.read({STREAM: 0}, 1, 0) == []
         await production.reset_stream(STREAM, "other writer", 0)
         assert [event.id for event in await staging.read({STREAM: 0}, 1, 0)] == ["e1"]
-        assert (await staging.describe_streams([STREAM]))[STREAM].writer == "writer"
+        assert (await staging.describe_streams({STREAM: []}))[STREAM].writer == "writer"

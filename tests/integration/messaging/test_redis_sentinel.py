@@ -3,19 +3,37 @@
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
 
 import pytest
 from redis import exceptions
 
+from dockyard import Service
 from dockyard.errors import StartupError, UnavailableError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS
 from dockyard.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis
 from dockyard_cli import HOST
+from dockyard_cli.local import redis_users, state
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.preflight import check_redis
 from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
+from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
+from tests.integration.messaging.harness import (
+    EFFECTS_DDL,
+    PREFIX,
+    TOPIC,
+    MessagingHarness,
+    numbered_events,
+    stream_key,
+)
 from tests.integration.messaging.test_redis_failover_and_config import WRITES, check, server_port
 from tests.redis_namespace import NAMESPACE
+from tests.shop_system import SHOP
 from tests.waiting import until
 
 
@@ -89,3 +107,57 @@ async def test_a_service_starts_while_no_sentinel_is_reachable(caplog: pytest.Lo
             with pytest.raises(exceptions.ConnectionError, match="no sentinel"):
                 await client.ping()
     assert "starting without the message broker" in caplog.messages
+
+
+async def test_a_service_has_the_same_rights_after_a_failover(
+    group: SentinelGroup, make_database: DatabaseFactory, tmp_path: Path
+) -> None:
+    """Check a service's user on the promoted replica, which also still has an entry that the primary had trimmed."""
+    home = PlatformHomeDirectory(tmp_path)
+    persistent = state.PersistentPortsAndSecrets(redis_password="secret", redis_namespace=NAMESPACE)
+    system = replace(SHOP, services={"trips": replace(SHOP.services["order"], name="trips")})
+    current = state.RecordedPlatformState(
+        system=system, persistent=persistent, redis_url=group.url, has_redis_users=True
+    )
+    state.save(home, current)
+    service = Service("trips")
+    service.publishes(TOPIC)
+    await redis_users.grant_access(home, "trips", service)
+    url = redis_users.get_user(persistent, "trips").log_in(group.url)
+
+    harness = MessagingHarness(await make_database("sentinel", seed_sql=[EFFECTS_DDL]), group.url)
+    async with open_redis(url) as client:
+        relay = harness.new_relay(broker=RedisStreamsBroker(client, NAMESPACE))
+
+        async def has_purged() -> bool:
+            harness.clock.advance(RECONCILE_INTERVAL_SECONDS)
+            with suppress(UnavailableError, exceptions.RedisError):
+                await relay.step()
+                return await harness.redis.xlen(stream_key("trip_1")) == 0 and not await harness.rows("TABLE outbox")
+            return False
+
+        async def is_replicated() -> bool:
+            await harness.redis.set("marker", 1)
+            return bool(await harness.redis.wait(1, 1000))
+
+        await harness.consume()
+        await harness.send(*numbered_events(2))
+        await relay.step()
+        await harness.consume()
+        await until(is_replicated)
+        loop = asyncio.get_running_loop()
+        await asyncio.to_thread(
+            group.fail_over, meanwhile=lambda: asyncio.run_coroutine_threadsafe(until(has_purged), loop).result()
+        )
+        group.start_replica()
+        async with open_redis(group.url) as administrator:
+            assert await administrator.xlen(stream_key("trip_1")) == 2
+        await until(has_purged)
+
+        with pytest.raises(exceptions.NoPermissionError):
+            await client.xadd(f"{PREFIX}rooms:hotels:0", {"id": "forged"})
+        pool: Any = client.connection_pool
+        for command in ("FAILOVER dockyard", "REMOVE dockyard", "SET dockyard quorum 9", "CONFIG GET *"):
+            with pytest.raises(exceptions.NoPermissionError):
+                await pool.sentinel_manager.sentinels[0].execute_command("SENTINEL", *command.split())
+    await harness.close()

@@ -62,4 +62,18 @@ MUTANTS = (
         "key",
         ("tests/integration/auth/test_callers.py::test_callers_do_not_share_idempotency_keys",),
     ),
+    Mutant(
+        "a subscriber may write to the streams that it reads",
+        "libs/dockyard_cli/redis_rules.py",
+        'f"%R~{prefix}{topic.name}:*"',
+        'f"~{prefix}{topic.name}:*"',
+        ("tests/e2e/test_redis_users.py::test_a_service_reaches_only_the_keys_that_it_needs",),
+    ),
+    Mutant(
+        "a subscriber's false offset makes the other groups repeat events",
+        "libs/dockyard/messaging/relay.py",
+        "await self._shift(stream, claimed)",
+        "await self._fast_forward(stream, state, claimed)",
+        ("tests/integration/messaging/test_faulty_subscriber.py::test_a_false_offset_does_not_affect_another_group",),
+    ),
 )

@@ -15,3 +15,8 @@ def test_huge_keys_are_shortened_and_stay_distinct() -> None:
     first, second = _parse_deliveries([(b"trips:trips:0", entries)], "", 0)
     assert first.subject != second.subject
     assert len(first.subject.encode()) <= KEY_BYTES_MAX
+
+
+def test_the_source_is_the_publisher_of_the_stream() -> None:
+    (event,) = _parse_deliveries([(b"trips:hotels:0", [(b"1-0", {b"source": b"/services/trips"})])], "", 0)
+    assert event.source == "/services/hotels"

@@ -29,7 +29,7 @@ class FailingRedisConnectionPool(ConnectionPool):
 
 
 CALLS: dict[str, Callable[[RedisStreamsBroker], Awaitable[object]]] = {
-    "describe_streams": lambda broker: broker.describe_streams([STREAM]),
+    "describe_streams": lambda broker: broker.describe_streams({STREAM: ["g"]}),
     "reset_stream": lambda broker: broker.reset_stream(STREAM, "w", 0),
     "publish": lambda broker: broker.publish({STREAM: (0, [make_event("e1", "trip_1")])}),
     "trim": lambda broker: broker.trim({STREAM: 1}),
@@ -75,4 +75,4 @@ async def test_cancellation_is_not_translated(call: str) -> None:
 async def test_a_service_starts_while_the_broker_is_unavailable() -> None:
     await RedisStreamsBroker(
         Redis(connection_pool=FailingRedisConnectionPool(ConnectionRefusedError())), NAMESPACE
-    ).check()
+    ).check("trips", {})

@@ -208,8 +208,16 @@ REBUILDS = (
     """,
 )
 
+# The newest shift of a stream's numbers. See `dockyard.messaging.relay`.
+STREAM_SHIFTS = (
+    """
+    ALTER TABLE outbox_streams
+        ADD COLUMN shift_upto bigint NOT NULL DEFAULT 0, ADD COLUMN shift_by bigint NOT NULL DEFAULT 0
+    """,
+)
+
 
 def upgrade() -> None:
     """Run the statements in order."""
-    for statement in (*APPEND_ONLY, *REBUILDS, *PERSONAL_DATA, *PARKED_CALLS):
+    for statement in (*APPEND_ONLY, *REBUILDS, *STREAM_SHIFTS, *PERSONAL_DATA, *PARKED_CALLS):
         op.execute(statement)

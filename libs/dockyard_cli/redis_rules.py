@@ -1,0 +1,76 @@
+"""The Redis user of each service, whose access rules follow from the topics that it declares. See ADR 75."""
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+from urllib.parse import parse_qsl, quote, urlencode, urlsplit
+
+if TYPE_CHECKING:
+    from dockyard import Service
+
+CONNECTION_COMMANDS = "+ping +select +client|setname"
+RATE_LIMIT_COMMANDS = "+evalsha +script|load +time +get +set +exists +decrby"
+MESSAGING_COMMANDS = (
+    "+info +eval +eval_ro +multi +exec +type +del +getrange +hget +hgetall +hset"
+    " +xadd +xinfo|stream +xrange +xread +xtrim"
+)
+# On a sentinel, a service can only look up the primary.
+SENTINEL_RULES = "+ping +sentinel|masters"
+
+
+@dataclass(frozen=True, slots=True)
+class RedisUser:
+    """The name and password with which one service logs in to Redis and to its sentinels."""
+
+    name: str
+    password: str = field(repr=False)
+
+    def definition(self, rules: str) -> str:
+        """Return the arguments of `ACL SETUSER` that allow only `rules`. They contain the password's hash."""
+        return f"{self.name} reset on #{hashlib.sha256(self.password.encode()).hexdigest()} resetchannels {rules}"
+
+    def log_in(self, url: str) -> str:
+        """Return a Redis URL with all of its credentials replaced by this user's."""
+        parts = urlsplit(url)
+        options = {key: value for key, value in parse_qsl(parts.query) if not key.endswith(("username", "password"))}
+        if parts.scheme.endswith("+sentinel"):
+            options |= {"sentinel_username": self.name, "sentinel_password": self.password}
+        netloc = f"{quote(self.name)}:{quote(self.password, safe='')}@{parts.netloc.rpartition('@')[2]}"
+        return parts._replace(netloc=netloc, query=urlencode(options)).geturl()
+
+
+def user_name(namespace: str, service: str) -> str:
+    """Return the name of a service's user. It has the namespace, because installations may share a server."""
+    return f"{namespace}-{service}"
+
+
+def service_rules(namespace: str, service: "Service[Any]") -> str:
+    """Return the ACL rules with which a service writes only its own keys, and reads only what its topics need."""
+    # Imported lazily, because they would take a third of the import time of `dockyard up`.
+    from dockyard.resilience.rate_limiter import KEY_PREFIX  # noqa: PLC0415
+
+    rules = [CONNECTION_COMMANDS, RATE_LIMIT_COMMANDS, f"~{KEY_PREFIX.format(namespace, service.name)}:*"]
+    if service.published_topics or service.subscribed_events:
+        rules += [MESSAGING_COMMANDS, *_messaging_keys(namespace, service)]
+    return " ".join(rules)
+
+
+def namespace_rules(namespace: str) -> str:
+    """Return the ACL rules for a service whose topics are unknown: the same commands, on every key of the namespace."""
+    return f"{CONNECTION_COMMANDS} {RATE_LIMIT_COMMANDS} {MESSAGING_COMMANDS} ~{namespace}:*"
+
+
+def _messaging_keys(namespace: str, service: "Service[Any]") -> Iterator[str]:
+    """Yield the key patterns of a service's topics. `~` allows reading and writing, and `%R~` only reading."""
+    from dockyard.messaging import redis_streams as keys  # noqa: PLC0415
+
+    stream_prefixes = keys.STREAM_PREFIX.format(namespace), keys.METADATA_PREFIX.format(namespace)
+    group_prefix, name = keys.GROUP_PREFIX.format(namespace), service.name
+    for topic_name in (keys.PROBE_TOPIC, *(topic.name for topic in service.published_topics)):
+        yield from (f"~{prefix}{topic_name}:{name}:*" for prefix in stream_prefixes)
+        yield f"%R~{group_prefix}*:{topic_name}:{name}:*"
+    yield f"~{group_prefix}{name}-{keys.PROBE_TOPIC}:*"
+    for topic in service.subscribed_events:
+        yield from (f"%R~{prefix}{topic.name}:*" for prefix in stream_prefixes)
+        yield f"~{group_prefix}{topic.consumer_group(name)}:*"

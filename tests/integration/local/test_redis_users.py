@@ -1,0 +1,82 @@
+"""Tests of the Redis users that a deployment's secrets define, and that a local instance restores."""
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from redis.exceptions import AuthenticationError, NoPermissionError
+
+from dockyard import Service
+from dockyard.errors import StartupError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.stream_partitioning import published_streams
+from dockyard.runtime.redis_client import open_redis
+from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local import redis_users, state
+from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from shop.topics import TOPICS
+from tests.integration.local.test_platform_cli import run_json
+from tests.integration.messaging.test_redis_failover_and_config import RedisServerStarter, closing, start_server, url
+from tests.shop_system import SHOP
+
+__all__ = ["closing", "start_server"]  # Fixtures.
+
+
+async def test_an_upgrade_replaces_the_shared_password(tmp_path: Path, start_server: RedisServerStarter) -> None:
+    directory = tmp_path / "secrets"
+    for owner, name, text in (
+        ("redis", "redis.conf", "requirepass shared\nhz 20\n"),
+        *((name, "redis_url", "redis://:shared@cache:1/2?protocol=2") for name in ("cart", "order")),
+    ):
+        (directory / owner).mkdir(parents=True)
+        (directory / owner / name).write_text(text)
+    await asyncio.to_thread(run_json, "secrets", "create", str(directory))
+    config = (directory / "redis/redis.conf").read_text()
+    address = urlsplit(url(await start_server(config))).netloc
+    cart, order = ((directory / name / "redis_url").read_text() for name in ("cart", "order"))
+    namespace = (directory / "order/redis_namespace").read_text()
+    assert "hz 20" in config and cart.endswith("@cache:1/2?protocol=2")
+
+    async with open_redis(f"redis://:shared@{address}") as client:
+        with pytest.raises(AuthenticationError):
+            await client.ping()
+    async with open_redis(cart.replace("cache:1", address)) as client:
+        with pytest.raises(NoPermissionError):
+            await client.set(f"{namespace}:rate:order:orders:ada", 0)
+    async with open_redis(order.replace("cache:1", address)) as client:
+        broker = RedisStreamsBroker(client, namespace)
+        await broker.probe("order", published_streams("order", TOPICS))
+        with pytest.raises(StartupError, match="dockyard secrets redis-users"):
+            await broker.probe("order", {"new-topic:cart:0": ["order-new-topic"]})
+
+    printed = await asyncio.to_thread(run_json, "secrets", "redis-users", str(directory))
+    users = [line.removeprefix("user ") for line in config.splitlines() if line.startswith("user ")]
+    assert printed["commands"] == [f"ACL SETUSER {user}" for user in users]
+
+
+def test_two_services_cannot_share_a_user(tmp_path: Path) -> None:
+    secrets = SecretsDirectory(tmp_path, SHOP)
+    secrets.generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
+    (tmp_path / "order/redis_url").replace(tmp_path / "cart/redis_url")
+    (tmp_path / "order/redis_url").write_text((tmp_path / "cart/redis_url").read_text())
+    with pytest.raises(HostEnvironmentError, match="redis_url needs a user and a password of its own"):
+        secrets.write_redis_users(lambda _namespace, _name: "")
+
+
+async def test_users_are_restored_on_an_external_server(tmp_path: Path, start_server: RedisServerStarter) -> None:
+    home, persistent = PlatformHomeDirectory(tmp_path), state.PersistentPortsAndSecrets(redis_namespace="shop")
+    current = state.RecordedPlatformState(
+        system=SHOP, persistent=persistent, redis_url=url(await start_server()), has_redis_users=True
+    )
+    state.save(home, current)
+    await redis_users.grant_access(home, "cart", Service("cart"))
+    restarted = replace(current, redis_url=url(await start_server()))
+    await redis_users.restore_users(home, restarted)
+    async with open_redis(redis_users.get_user(persistent, "cart").log_in(restarted.redis_url)) as client:
+        assert await client.set("shop:rate:cart:edits:ada", 0)
+
+    assert await redis_users.can_create_users(restarted.redis_url, "shop")
+    assert not await redis_users.can_create_users(url(await start_server("user default on nopass +@all -acl")), "shop")
