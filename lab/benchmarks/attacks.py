@@ -112,7 +112,8 @@ def main(
 ) -> None:
     """Measure how hostile requests affect another client of the order service."""
     attacks = [attack for attack in ATTACKS if not only or any(term in attack for term in only)]
-    with start_runner(PlatformOptions(), Runner) as runner:
+    # An attacker with many accounts would not meet the default rate limit either.
+    with start_runner(PlatformOptions().with_settings("order", rate_limit_per_10s=100_000), Runner) as runner:
         results = uvloop.run(measure(runner, attacks, rounds, seconds))
     table = ResponsiveTable("attack", *COLUMNS)
     for attack, columns in results.items():
