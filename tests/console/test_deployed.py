@@ -108,7 +108,16 @@ async def test_a_user_signs_in_at_the_provider_and_returns_to_the_requested_page
     assert cookie.endswith("; HttpOnly; Path=/console; SameSite=lax; Secure")
     page = await visitor.http.get(signed_in.headers["Location"])
     assert "No dead letters" in page.text and "payment is not responding" in page.text
-    assert "default-src 'none'" in page.headers["Content-Security-Policy"]
+
+
+async def test_a_page_escapes_its_data_and_forbids_inline_scripts(visitor: Visitor) -> None:
+    await visitor.sign_in("operator")
+
+    page = await visitor.http.get("/console/repair", params={"reason": '"><script>steal()'})
+
+    assert 'value="&#34;&gt;&lt;script&gt;steal()"' in page.text and "<script>steal" not in page.text
+    policy = dict(rule.strip().split(" ", 1) for rule in page.headers["Content-Security-Policy"].split(";"))
+    assert (policy["default-src"], policy["script-src"]) == ("'none'", "'self'")
 
 
 async def test_every_link_has_the_prefix_whether_or_not_the_proxy_strips_it(visitor: Visitor) -> None:

@@ -160,6 +160,13 @@ def transitive_dependencies(service: str) -> set[str]:
     return {service}.union(*(transitive_dependencies(name) for name in compose_service(service).get("depends_on", ())))
 
 
+def test_compose_containers_have_no_privileges() -> None:
+    for name, container in load_yaml("docker-compose.yml")[0]["services"].items():
+        assert (container["read_only"], container["cap_drop"], container.get("cap_add")) == (True, ["ALL"], None), name
+    for name in (replica for service in SERVICE_NAMES for replica in compose_replicas(service)):
+        assert int(compose_service(name)["user"].partition(":")[0]) > 0, name
+
+
 def test_compose_builds_each_image_once() -> None:
     """Check that exactly one Compose service builds each image, and that the others do not try to pull it.
 

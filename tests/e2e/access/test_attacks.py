@@ -177,6 +177,8 @@ def test_replaying_another_customers_idempotency_key(shop: PlatformClient) -> No
     assert (stolen["customer_id"], retried["order_id"]) == ("mallory", first["order_id"])
 
 
-def test_sending_a_foreign_host_header(shop: PlatformClient, platform: LocalPlatform) -> None:
+def test_sending_a_foreign_host_or_origin(shop: PlatformClient, platform: LocalPlatform) -> None:
     for url in (platform.urls["order"], platform.admin_urls["order"]):
         assert shop.client.get(f"{url}/docs", headers={"Host": "evil.example"}).json()["code"] == "host-not-allowed"
+        response = shop.client.get(f"{url}/docs", headers={"Origin": "https://evil.example"}).raise_for_status()
+        assert "access-control-allow-origin" not in response.headers

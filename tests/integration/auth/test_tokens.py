@@ -24,6 +24,8 @@ async def test_forged_and_misdirected_tokens_are_rejected(quay: RunningService, 
     header, payload, signature = issuer.sign().split(".")
     attacker, valid_header = new_key("first"), {"alg": "ES256", "typ": "at+jwt", "kid": "first"}
     public_key_as_secret = OctKey.import_key(json.dumps(issuer.published[0]).encode().hex(), {"kid": "first"})
+    stranger = new_key("stranger")
+    issuer.app.get("/other-keys")(lambda: {"keys": [stranger.as_dict(private=False)]})
     problems = {
         "must be signed with": [
             f"{encode(valid_header | {'alg': 'none'})}.{payload}.",
@@ -38,7 +40,11 @@ async def test_forged_and_misdirected_tokens_are_rejected(quay: RunningService, 
             f"{encode(valid_header | {'alg': 'RS256'})}.{payload}.{signature}",
             f"{encode(valid_header | {'crit': [{}]})}.{payload}.{signature}",
         ],
-        "unknown key": [issuer.sign(new_key("other")), ISSUER.issue("ada")],
+        "unknown key": [
+            issuer.sign(stranger),
+            issuer.sign(stranger, {"jku": f"{issuer.url}/other-keys"}),
+            ISSUER.issue("ada"),
+        ],
         "`typ`": [issuer.sign(header={"typ": "JWT"})],
         "has expired": [issuer.sign(exp=1)],
         "`exp`": [issuer.sign(exp=None), issuer.sign(exp="never")],

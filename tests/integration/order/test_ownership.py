@@ -34,7 +34,7 @@ def grpc_client(api: OrderApi, *user: str) -> GrpcOrderClient:
     return GrpcOrderClient(sign_in(api.channel, *user))
 
 
-async def post_order(api: OrderApi, subject: str, key: str = "key", **fields: str) -> httpx.Response:
+async def post_order(api: OrderApi, subject: str, key: str = "key", **fields: Any) -> httpx.Response:
     return await api.rest.client.post(
         "/v1/orders", json=BODY | fields, headers={"Idempotency-Key": key, **bearer(subject)}
     )
@@ -144,8 +144,12 @@ async def test_an_idempotency_key_belongs_to_its_caller_over_rest_and_grpc(api: 
     assert [(await grpc_client(api, subject).place("key")).order_id for subject in ("ada", "grace")] == [ada, grace]
 
 
-async def test_a_request_cannot_name_another_customer(api: OrderApi) -> None:
-    assert (await post_order(api, "grace", customer_id="ada")).status_code == 422
+async def test_a_request_cannot_name_a_customer_or_a_price(api: OrderApi) -> None:
+    cent = {"minor_units": 1, "currency": "EUR"}
+    line = {"sku": "lamp", "quantity": 1, "unit_price": cent}
+    response = await post_order(api, "grace", customer_id="ada", total=cent, lines=[line])
+    refused = {error["pointer"] for error in response.json()["errors"]}
+    assert refused == {"/body/customer_id", "/body/total", "/body/lines/0/unit_price"}
 
 
 async def test_the_subjects_of_real_providers_are_customer_ids(orders: OrderHarness, api: OrderApi) -> None:
