@@ -26,6 +26,7 @@ FINISHING_EVENTS = frozenset({"OrderConfirmed", "OrderShipped", "CancelRejected"
 FAILURE_REASONS = frozenset(
     {
         "card-declined",
+        "charge-blocked",
         "confirmation-declined",
         "confirmation-required",
         "insufficient-funds",

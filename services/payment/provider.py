@@ -32,6 +32,8 @@ CONFIRMATION_STATUS = 202
 # A provider may store this status under the idempotency key and replay it, so that no retry learns the outcome.
 REPLAYED_ERROR_STATUS = 500
 CARD_DECLINED, UNKNOWN_CARD, REQUEST_REJECTED = "card-declined", "unknown-card", "provider-rejected"
+# The declines that keep their code. Any other becomes `card-declined`, because the order service counts them by code.
+DECLINE_CODES = frozenset({CARD_DECLINED, UNKNOWN_CARD, "insufficient-funds", "confirmation-required"})
 PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response-lost"
 
 
@@ -352,7 +354,8 @@ def _is_approved(reply: _ProviderReply) -> bool:
 
 def _build_decline(reply: _ProviderReply) -> RejectedError:
     if reply.response.status_code == 402 or reply.body.code == UNKNOWN_CARD:
-        return RejectedError(reply.body.detail or "the card was declined", code=reply.body.code or CARD_DECLINED)
+        code = reply.body.code if reply.body.code in DECLINE_CODES else CARD_DECLINED
+        return RejectedError(reply.body.detail or "the card was declined", code=code)
     return RejectedError(_describe(reply), code=REQUEST_REJECTED)
 
 

@@ -6,9 +6,11 @@ from datetime import timedelta
 import pytest
 from prometheus_client import REGISTRY
 
-from order.customers import lock_customer
+from order.customers import FAILURE_REASONS, lock_customer
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
 from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
+from payment.domain import CHARGE_BLOCKED
+from payment.provider import DECLINE_CODES, REQUEST_REJECTED
 from tests.conftest import DatabaseFactory
 from tests.customer_limits import DEFAULT_ORDER_LIMITS
 from tests.integration.order.api_harness import ADDRESS, open_api
@@ -101,6 +103,11 @@ async def test_every_kind_of_failure_counts_until_it_expires(orders: OrderHarnes
 
     # The first hour leaves the order that has waited, and the last two, which were not yet in the row.
     assert [await let_pass(hours) for hours in (1, 22, 1)] == [[(3,)], [(1,)], [(0,)]]
+
+
+@pytest.mark.parametrize("reason", [*sorted(DECLINE_CODES), REQUEST_REJECTED, CHARGE_BLOCKED])
+def test_every_way_in_which_a_card_fails_is_counted(reason: str) -> None:
+    assert reason in FAILURE_REASONS
 
 
 async def test_rejections_that_the_customer_did_not_cause_do_not_count(orders: OrderHarness) -> None:

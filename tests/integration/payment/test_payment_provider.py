@@ -255,8 +255,11 @@ async def test_other_client_error_rejects_only_a_first_attempt(status: str) -> N
             await charge_at(url, is_retry=True)
 
 
-@pytest.mark.parametrize("body", ["", "not JSON", '{"code": ""}'])
-async def test_decline_without_a_code_gets_the_default_code(body: str) -> None:
+@pytest.mark.parametrize(
+    "body", ["", "not JSON", '{"code": ""}', '{"code": "stolen_card"}', '{"code": "out-of-stock"}']
+)
+async def test_decline_without_a_known_code_gets_the_default_code(body: str) -> None:
+    """The order service counts a customer's declines by their codes, so an unknown code would evade the limit."""
     async with serve_stub(respond_with("402 Payment Required", body)) as url:
         with pytest.raises(RejectedError) as decline:
             await charge_at(url)
