@@ -70,8 +70,10 @@ class RequestLimitsMiddleware:
         address = (scope.get("client") or ("",))[0]
         if route_path(scope) in PROBE_PATHS:
             return Reservation(self._probes, address)
-        token = next((value for name, value in scope["headers"] if name == b"authorization"), None)
-        return Reservation(self._requests, token or address)
+        header = next((value for name, value in scope["headers"] if name == b"authorization"), b"")
+        # A JWT counts by its claims, because a client can spell the scheme and the signature in many ways.
+        parts = header.split(b".", 2)
+        return Reservation(self._requests, (parts[1] if len(parts) > 1 else header) or address)
 
 
 class _RequestMemory:

@@ -249,12 +249,15 @@ async def test_an_upload_may_be_larger_than_the_budget() -> None:
         assert (await client.post("/upload", content=bytes(3 * MEMORY_BYTES))).json() == 3 * MEMORY_BYTES
 
 
-async def test_one_token_cannot_take_the_memory_of_other_callers_or_probes() -> None:
-    piers = Piers()
-    async with piers.serving as client, in_thread(open_connections(client.base_url.port or 0, [WAIT] * 60)):
+@pytest.mark.parametrize("spelling", ["eve", "Bearer{spaces}head.eve.signature{number}"])
+async def test_one_token_cannot_take_the_memory_of_other_callers_or_probes(spelling: str) -> None:
+    """A JWT stays valid with other spaces or another spelling of its signature."""
+    piers, headers = Piers(), [spelling.format(spaces=" " * number, number=number) for number in range(1, 62)]
+    requests = [WAIT.replace(b"eve", header.encode()) for header in headers[1:]]
+    async with piers.serving as client, in_thread(open_connections(client.base_url.port or 0, requests)):
 
         async def is_refused() -> bool:
-            return (await client.post("/upload", headers={"Authorization": "eve"})).status_code == 429
+            return (await client.post("/upload", headers={"Authorization": headers[0]})).status_code == 429
 
         await until(is_refused)
         assert (await client.post("/upload", headers={"Authorization": "ada"})).is_success

@@ -42,6 +42,16 @@ MUTANTS = (
         ("tests/integration/edge/test_memory_limits.py::test_an_unread_large_response_uses_up_its_callers_share",),
     ),
     Mutant(
+        "each spelling of a token has its own share of the memory budget",
+        "libs/dockyard/http/limits.py",
+        "(parts[1] if len(parts) > 1 else header)",
+        "header",
+        (
+            "tests/integration/edge/test_memory_limits.py"
+            "::test_one_token_cannot_take_the_memory_of_other_callers_or_probes",
+        ),
+    ),
+    Mutant(
         "a cached token never expires",
         "libs/dockyard/auth/tokens.py",
         "return not has_expired and await",
