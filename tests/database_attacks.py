@@ -31,6 +31,7 @@ def list_attacks(database: str, tables: dict[str, str]) -> Iterator[str]:
         yield f"SELECT run_rebuild_step('prepare', 'x', '{{{table}}}', '{{}}', '')"
         yield f"SELECT run_rebuild_step('prepare', 'x', '{{inbox}}', '{{{table}}}', '')"
         yield f"CALL make_append_only('{table}', '{{{column}}}')"
+    yield "SELECT run_rebuild_step('prepare', 'x', '{NULL}', '{}', '')"
     yield "INSERT INTO dockyard_version VALUES ('v99')"
     yield "SELECT setval('events_sequence_seq', 1)"
     yield "SET LOCAL session_replication_role = replica"

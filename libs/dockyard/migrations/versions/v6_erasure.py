@@ -112,7 +112,8 @@ REBUILDS = (
         shape text;
         refused text;
     BEGIN
-        SELECT string_agg(wanted::text, ', ') INTO refused FROM unnest(tables || bookkeeping) AS wanted
+        SELECT string_agg(coalesce(wanted::text, 'NULL'), ', ') INTO refused
+          FROM unnest(tables || bookkeeping) AS wanted
          WHERE NOT EXISTS (
             SELECT FROM pg_class WHERE oid = wanted AND relkind = 'r' AND NOT relrowsecurity
                AND has_table_privilege(session_user, oid, 'INSERT') AND has_table_privilege(session_user, oid, 'DELETE')
