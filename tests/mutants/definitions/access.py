@@ -3,6 +3,7 @@
 from tests.mutants.mutant import Mutant
 
 INTERNAL_PORT_TESTS = "tests/integration/auth/test_internal_port.py"
+MEMORY_TESTS = "tests/integration/edge/test_memory_limits.py"
 TOKEN_CACHE_TESTS = "tests/unit/edge/test_token_cache.py"
 
 MUTANTS = (
@@ -39,17 +40,14 @@ MUTANTS = (
         "libs/dockyard/grpc/call_memory.py",
         "self._reservation.acquire(self._total_bytes)\n        self._is_released",
         "self._is_released",
-        ("tests/integration/edge/test_memory_limits.py::test_an_unread_large_response_uses_up_its_callers_share",),
+        (f"{MEMORY_TESTS}::test_an_unread_large_response_uses_up_its_callers_share",),
     ),
     Mutant(
         "each spelling of a token has its own share of the memory budget",
         "libs/dockyard/http/limits.py",
         "(parts[1] if len(parts) > 1 else header)",
         "header",
-        (
-            "tests/integration/edge/test_memory_limits.py"
-            "::test_one_token_cannot_take_the_memory_of_other_callers_or_probes",
-        ),
+        (f"{MEMORY_TESTS}::test_one_token_cannot_take_the_memory_of_other_callers_or_probes",),
     ),
     Mutant(
         "a cached token never expires",
