@@ -110,7 +110,7 @@ def _pydantic_problem(field: PayloadField) -> str:
     written = info.serialization_alias or field.name
     if written not in _accepted_keys(field, info):
         return f"is written as {written!r}, but not read under that name; give it one `alias` for both directions"
-    if _has_serializer(field):
+    if has_serializer(field.owner, field.name):
         return ""
     for cls in _classes_in(field.annotation):
         if not _is_pydantic_type(cls):
@@ -130,12 +130,13 @@ def _accepted_keys(field: PayloadField, info: FieldInfo) -> list[object]:
     return [*aliases, field.name] if is_read_by_name else [*aliases]
 
 
-def _has_serializer(field: PayloadField) -> bool:
-    if not is_pydantic(field.owner):
+def has_serializer(model: Any, field: str) -> bool:
+    """Return whether a serializer of a Pydantic class decides how one of its fields is written."""
+    if not is_pydantic(model):
         return False
-    decorators = field.owner.__pydantic_decorators__
+    decorators = model.__pydantic_decorators__
     names = {name for decorator in decorators.field_serializers.values() for name in decorator.info.fields}
-    return bool(decorators.model_serializers or names & {field.name, "*"})
+    return bool(decorators.model_serializers or names & {field, "*"})
 
 
 @cache

@@ -5,17 +5,23 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from types import NoneType, UnionType
-from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 import pydantic
+import pydantic.dataclasses
 from google.protobuf.message import Message
+from pydantic.fields import FieldInfo
 from typing_extensions import is_typeddict
 
-from dockyard.payload_types import annotations_of, is_model, is_pydantic, pydantic_fields
+from dockyard.payload_types import annotations_of, has_serializer, is_model, is_pydantic, pydantic_fields
 
 # In the path of a marked field, this stands for each item of a list and each value of a dict.
 EACH = None
+# PostgreSQL cannot index much more than this for a value's subject and path together.
+KEY_BYTES_MAX = 2000
+# With these annotations, Pydantic may write a field in any form.
+SERIALIZERS = (pydantic.PlainSerializer, pydantic.WrapSerializer, pydantic.Json)
 
 _protobuf_marks: dict[str, dict[str, str]] = {}
 
@@ -70,6 +76,11 @@ class PersonalValue(NamedTuple):
     subject: str | None
     path: tuple[str | int, ...]
     value: Any
+
+    @property
+    def is_indexable(self) -> bool:
+        """True if the subject and the path are short enough for the table `personal_data`."""
+        return len(f"{self.subject}{self.path}".encode()) <= KEY_BYTES_MAX
 
 
 @cache
@@ -126,12 +137,17 @@ def _follow(data: Any, keys: Sequence[str | None], path: tuple[Any, ...]) -> Ite
 
 def find_marks(annotation: Any, outer: tuple[Any, ...] = ()) -> list[MarkedField]:
     """Return the marked fields within a type, without caching. `outer` has the classes that contain the type."""
-    annotation, marks, _ = _unwrap(annotation)
+    annotation, metadata, _ = _unwrap(annotation)
     origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
-    if marks:
+    if _get_mark(metadata):
         raise TypeError("`Personal` marks a whole field: write `name: Annotated[list[str] | None, Personal(...)]`")
+    if any(isinstance(item, SERIALIZERS) for item in metadata):
+        return _refuse_inner_marks(annotation, [annotation], outer)
     if not isinstance(origin, type) or origin is UnionType:
-        return _refuse_inner_marks(annotation, arguments, outer)
+        # The types behind a type alias, a `NewType` and a `TypeVar`.
+        hidden = [getattr(origin, name, None) for name in ("__value__", "__supertype__", "__bound__")]
+        hidden = [] if origin in outer else [item for item in hidden if item is not None]
+        return _refuse_inner_marks(annotation, [*arguments, *hidden], (*outer, origin))
     if issubclass(origin, Message):
         return _find_protobuf_marks(origin.DESCRIPTOR, ())
     if is_model(origin):
@@ -150,28 +166,43 @@ def find_marks(annotation: Any, outer: tuple[Any, ...] = ()) -> list[MarkedField
 def _find_model_marks(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
     if model in outer:  # One further level shows whether the recursion would lead to marks.
         return [] if outer.count(model) > 1 else _refuse_inner_marks(model, [], outer, _find_in_fields(model, outer))
+    bases = [base for cls in model.__mro__ for base in vars(cls).get("__orig_bases__", ())]
+    arguments = [argument for base in bases for argument in get_args(base) if not isinstance(argument, TypeVar)]
+    _refuse_inner_marks(model, arguments, (*outer, model))
     found = _find_in_fields(model, outer)
-    return found if not found or _is_json_object(model) else _refuse_inner_marks(model, [], outer, found)
+    if found and (not _is_json_object(model) or _has_uncertain_keys(model, outer)):
+        return _refuse_inner_marks(model, [], outer, found)
+    return found
 
 
 def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
+    _resolve_later_names(model)
     hints, keys, found = annotations_of(model), stored_keys(model), []
     for name, hint in hints.items():
-        _, marks, is_optional = _unwrap(hint)
-        if not marks:
-            found += _prefix(keys.get(name, name), find_marks(hint, (*outer, model)))
+        _, metadata, is_optional = _unwrap(hint)
+        if not (mark := _get_mark(metadata)):
+            inner = _prefix(keys.get(name, name), find_marks(hint, (*outer, model)))
+            found += _refuse_inner_marks(model, [], outer, inner) if has_serializer(model, name) else inner
             continue
-        if not (is_optional and isinstance(marks[0], Personal)):
+        if not (is_optional and isinstance(mark, Personal)):
             raise TypeError(
                 f"{model.__name__}.{name} is None after an erasure: annotate it as `Annotated[T | None, Personal(...)]`"
             )
-        if (subject := marks[0].subject) and not _is_subject(hints.get(subject)):
+        if (subject := mark.subject) and not _is_subject(hints.get(subject)):
             raise TypeError(
                 f"the subject of {model.__name__}.{name} must be an unmarked str, int or UUID field of the same class,"
                 f" not {subject!r}"
             )
         found.append(MarkedField((keys[name],), subject and keys[subject]))
     return found
+
+
+def _resolve_later_names(model: Any) -> None:
+    """Complete a Pydantic class that names a later class. Pydantic itself does so only when the class is first used."""
+    if issubclass(model, pydantic.BaseModel):
+        model.model_rebuild(raise_errors=False)
+    elif is_pydantic(model):
+        pydantic.dataclasses.rebuild_dataclass(model, raise_errors=False)
 
 
 def _find_protobuf_marks(message: Any, outer: tuple[Any, ...]) -> list[MarkedField]:
@@ -199,29 +230,51 @@ def _refuse_inner_marks(
 
 
 def _unwrap(annotation: Any) -> tuple[Any, list[Any], bool]:
-    """Return a type without `Annotated` and `| None`, the marks that it had, and whether it allows None."""
+    """Return a type without `Annotated` and `| None`, the metadata that it had, and whether it allows None."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
-        inner, marks, is_optional = _unwrap(arguments[0])
-        return inner, marks + [item for item in arguments if item is Personal or type(item) is Personal], is_optional
+        inner, metadata, is_optional = _unwrap(arguments[0])
+        return inner, [*metadata, *arguments[1:]], is_optional
     if origin in {Union, UnionType} and NoneType in arguments:
-        inner, marks, _ = _unwrap(Union[tuple(item for item in arguments if item is not NoneType)])  # noqa: UP007
-        return inner, marks, True
+        inner, metadata, _ = _unwrap(Union[tuple(item for item in arguments if item is not NoneType)])  # noqa: UP007
+        return inner, metadata, True
     return annotation, [], False
 
 
+def _get_mark(metadata: Sequence[Any]) -> Any:
+    """Return the first `Personal`, or the class itself if its parentheses were forgotten, or None."""
+    return next((item for item in metadata if item is Personal or isinstance(item, Personal)), None)
+
+
 def _is_subject(annotation: Any) -> bool:
-    inner, marks, _ = _unwrap(annotation)
+    inner, metadata, _ = _unwrap(annotation)
     inner = getattr(inner, "__supertype__", inner)  # A `NewType`.
-    return not marks and isinstance(inner, type) and (issubclass(inner, str | int) or inner.__name__ == "UUID")
+    is_id = isinstance(inner, type) and (issubclass(inner, str | int) or inner.__name__ == "UUID")
+    return is_id and not _get_mark(metadata)
 
 
 def _is_json_object(model: Any) -> bool:
     """Return whether a model is stored as a JSON object with one key for each field."""
     if issubclass(model, msgspec.Struct):
         return not model.__struct_config__.array_like
-    has_serializer = is_pydantic(model) and model.__pydantic_decorators__.model_serializers
-    return not (has_serializer or issubclass(model, pydantic.RootModel))
+    serializers = is_pydantic(model) and model.__pydantic_decorators__.model_serializers
+    return not (serializers or issubclass(model, pydantic.RootModel))
+
+
+def _has_uncertain_keys(model: Any, outer: tuple[Any, ...]) -> bool:
+    """Return whether `stored_keys` may be wrong: a dataclass gets aliases if, and only if, Pydantic writes it."""
+    classes = [cls for cls in (*outer, model) if is_model(cls)]
+    uses_pydantic = is_pydantic(classes[0]) or any(issubclass(cls, pydantic.BaseModel) for cls in classes)
+    if uses_pydantic == is_pydantic(model):
+        return False
+    if is_pydantic(model):
+        return any(name != key for name, key in stored_keys(model).items())
+    configs = [getattr(cls, "model_config", None) or getattr(cls, "__pydantic_config__", {}) for cls in classes]
+    fields = [
+        FieldInfo.from_annotated_attribute(hint, model.__dataclass_fields__[name].default)
+        for name, hint in annotations_of(model).items()
+    ]
+    return any(config.get("alias_generator") for config in configs) or any(item.serialization_alias for item in fields)
 
 
 def stored_keys(model: type[Any]) -> dict[str, str]:

@@ -1,12 +1,14 @@
 """The order service's part in erasing a customer, and the requests that start and follow an erasure."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 
-from sqlalchemy import select, update
+from sqlalchemy import select, text, update
 
 from dockyard import ExternalCall, NotFoundError, PendingError, Transaction
 from dockyard.auth import current_caller
 from dockyard.erasure import ErasureRequest
+from dockyard.errors import OverloadedError
 from order.customers import lock_customer
 from order.domain import OrderStatus
 from order.erasure_saga import (
@@ -24,6 +26,7 @@ from order.read_model import order_view
 from order.saga import sagas
 from order.schemas import ErasureOut
 from order.service import service
+from order.watching import stream_slot
 from shop.customers import may_access
 from shop.erasure_events import CartsErased
 from shop.scopes import CUSTOMERS
@@ -35,6 +38,14 @@ OPEN_ORDERS_SHOWN_MAX = 20
 POLL_INTERVAL_SECONDS = 0.25
 # A confirmed order still needs its address.
 IS_OPEN = OrderRow.status.in_([OrderStatus.PENDING.value, OrderStatus.CONFIRMED.value])
+# The read model may lack such an order, or have an old status for it.
+HAS_QUARANTINED_ORDER = text(
+    """
+    SELECT EXISTS (SELECT FROM quarantined_streams JOIN events USING (stream_id)
+                    WHERE projection = :projection AND stream_type = 'Order' AND version = 1
+                      AND data->>'customer_id' = :customer_id)
+    """
+)
 
 service.publishes(ERASURES)
 
@@ -84,20 +95,23 @@ async def start_erasure(tx: Transaction, request: EraseCustomer) -> StartedErasu
 async def get_erasure(erasure_id: str, wait_seconds: float = 0.0) -> ErasureOut:
     """Return an erasure. Wait up to `wait_seconds` for it to end, unless it waits for open orders.
 
+    A waiting request polls the database, so it counts as a stream. A caller with too many gets the response at once.
+
     Raises:
         NotFoundError: If the erasure is missing, or the caller may not access it.
     """
     clock = service.context.clock
     deadline = clock.monotonic() + wait_seconds
-    while True:
-        erasure = await _load_erasure(erasure_id)
-        if erasure.status != "in-progress" or erasure.open_order_ids or clock.monotonic() >= deadline:
-            return erasure
-        await clock.sleep(POLL_INTERVAL_SECONDS)
+    await order_view.catch_up()
+    erasure = await _load_erasure(erasure_id)
+    with suppress(OverloadedError), stream_slot():
+        while erasure.status == "in-progress" and not erasure.open_order_ids and clock.monotonic() < deadline:
+            await clock.sleep(POLL_INTERVAL_SECONDS)
+            erasure = await _load_erasure(erasure_id)
+    return erasure
 
 
 async def _load_erasure(erasure_id: str) -> ErasureOut:
-    await order_view.catch_up()
     async with service.session() as session:
         query = select(Erasure, sagas.is_unfinished(Erasure.saga_id)).filter_by(erasure_id=erasure_id)
         row = (await session.execute(query)).first()
@@ -117,8 +131,9 @@ async def await_open_orders(call: ExternalCall, request: ErasureInput) -> EndedO
     orders = select(OrderRow.order_id).filter_by(customer_id=request.customer_id)
     page = orders.where(OrderRow.order_id > request.after_order_id).order_by(OrderRow.order_id)
     async with service.session() as session:
-        if await session.scalar(select(order_view.is_quarantined())):
-            raise PendingError("the read model of orders has quarantined streams", timeout=WAIT_TIMEOUT)
+        values = {"projection": order_view.name, "customer_id": request.customer_id}
+        if await session.scalar(HAS_QUARANTINED_ORDER, values):
+            raise PendingError("the read model has quarantined an order of the customer", timeout=WAIT_TIMEOUT)
         if await session.scalar(orders.where(IS_OPEN).limit(1)):
             raise PendingError("the customer has open orders", timeout=WAIT_TIMEOUT)
         order_ids = tuple(await session.scalars(page.limit(ORDERS_PER_SAGA_MAX + 1)))

@@ -2,16 +2,28 @@
 
 from dataclasses import dataclass, make_dataclass
 from datetime import timedelta
-from typing import Annotated, Any, NamedTuple, Optional
+from typing import Annotated, Any, Generic, NamedTuple, NewType, Optional, TypeVar
 from uuid import UUID
 
 import msgspec
+import pydantic.dataclasses
 import pytest
 from google.protobuf.api_pb2 import Api, Method
-from pydantic import BaseModel, RootModel, model_validator
-from typing_extensions import TypedDict
+from pydantic import BaseModel, Field, Json, RootModel, create_model, field_serializer, model_validator
+from pydantic.alias_generators import to_camel
+from typing_extensions import TypeAliasType, TypedDict
 
-from dockyard import Action, Aggregate, Personal, Saga, SagaRun, Service, Transaction, mark_personal
+from dockyard import (
+    Action,
+    Aggregate,
+    InvalidRequestError,
+    Personal,
+    Saga,
+    SagaRun,
+    Service,
+    Transaction,
+    mark_personal,
+)
 from dockyard.payloads import Codec
 from dockyard.personal_data import clear_values, find_values
 from dockyard.saga import InvalidSagaDefinitionError
@@ -53,6 +65,27 @@ def test_values_are_found_at_any_depth_with_their_subjects() -> None:
     assert find_values(Renamed, data, "") == [(str(UUID(int=1)), ("fullName",), "Ada")]
 
 
+class Early(BaseModel):
+    later: "list[Later]"
+
+
+class Later(BaseModel):
+    person_id: str
+    address: "Annotated[Latest | None, Personal(subject='person_id')]"
+
+
+EARLY_CODEC = Codec(Early)
+
+
+class Latest(BaseModel):
+    street: str
+
+
+def test_a_mark_is_found_in_a_model_that_names_a_later_class() -> None:
+    data = {"later": [{"person_id": "ada", "address": {"street": "Kai 1"}}]}
+    assert find_values(EARLY_CODEC.type, data, "") == [("ada", ("later", 0, "address"), {"street": "Kai 1"})]
+
+
 def test_a_marked_protobuf_field_is_cleared_in_the_message() -> None:
     mark_personal(Method, "request_type_url", subject="name")
     api = Api(methods=[Method(name="ada", request_type_url="a"), Method(name="alan", request_type_url="b")])
@@ -82,6 +115,49 @@ class Tree(BaseModel):
     children: list["Tree"]
 
 
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Page(Generic[T]):
+    items: list[T]
+
+
+class PeoplePage(Page[Person]):
+    pass
+
+
+class CamelCase(BaseModel, alias_generator=to_camel):
+    person: Person
+
+
+@dataclass(frozen=True)
+class Aliased:
+    name: Annotated[str | None, Personal(), Field(alias="fullName")]
+
+
+@pydantic.dataclasses.dataclass(config={"alias_generator": to_camel})
+class AliasIgnored:
+    full_name: Annotated[str | None, Personal()]
+
+
+class Flattened(BaseModel):
+    person: Person
+
+    @field_serializer("person")
+    def flatten(self, person: Person) -> str:
+        return f"{person.person_id} {person.name}"
+
+
+HIDING_TYPES = (
+    *(Person | str, tuple[Person, int], Pair, Listed, Tree, RootModel[list[Person]], PeoplePage),
+    NewType("Leader", Person),  # type: ignore[misc]
+    create_model("Team", people=TypeAliasType("People", list[Person])),  # type: ignore[misc]
+    *(CamelCase, create_model("Outer", inner=Aliased), AliasIgnored, Flattened),
+    create_model("Encoded", person=Json[Person]),
+)
+
+
 @pytest.mark.parametrize(
     ("annotation", "remedy"),
     [
@@ -91,8 +167,7 @@ class Tree(BaseModel):
         (Annotated[str | None, Personal(subject="field")], "must be an unmarked str, int or UUID field"),
         (list[Annotated[str | None, Personal()]], "marks a whole field"),
         (Typed, "marks a whole field"),
-        *((hidden, "mark the whole field") for hidden in (Person | str, tuple[Person, int], Pair, Listed, Tree)),
-        (RootModel[list[Person]], "mark the whole field"),
+        *((hidden, "mark the whole field") for hidden in HIDING_TYPES),
     ],
 )
 def test_a_mark_that_could_not_be_erased_is_refused(annotation: Any, remedy: str) -> None:
@@ -137,3 +212,8 @@ class Member(Aggregate, events=[Joined]):
 def test_an_event_that_could_not_be_erased_is_not_recorded(person_id: str, remedy: str) -> None:
     with pytest.raises(TypeError, match=remedy):
         Member("m-1").record(Joined(person_id=person_id, name="Ada"))
+
+
+def test_a_subject_that_postgresql_could_not_index_is_an_invalid_request() -> None:
+    with pytest.raises(InvalidRequestError, match="at most 2000 bytes"):
+        Member("m-1").record(Joined(person_id="ä" * 1000, name="Ada"))

@@ -1,6 +1,6 @@
-"""One service's part of an erasure. It keeps no state of its own: after a crash or a wait, it starts again."""
+"""One service's part of an erasure. After a crash or a wait, it starts again."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -19,6 +19,7 @@ from dockyard.eventsourcing.store import PostgresEventStore
 from dockyard.eventsourcing.watching import RECENT_SECONDS
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
+from dockyard.participant.external.functions import ManualActionRequiredError
 from dockyard.personal_data import marked_fields, marked_keys
 from dockyard.runtime.failpoints import failpoint
 from dockyard.telemetry.logs import get_logger
@@ -36,25 +37,38 @@ log = get_logger(__name__)
 
 # The aggregates that have events with the subject's data, erased or not.
 _STREAMS = "SELECT stream_id, stream_type FROM personal_data JOIN events USING (sequence) WHERE subject = :subject"
-HAS_EVENTS = text(f"SELECT EXISTS ({_STREAMS})")
-HAS_VALUES = text(f"SELECT EXISTS ({_STREAMS} AND value IS NOT NULL)")
+HAS_VALUES = text("SELECT EXISTS (SELECT FROM personal_data WHERE subject = :subject AND value IS NOT NULL)")
 ERASE_VALUES = text(
     f"""
     WITH page AS ({_STREAMS} AND value IS NOT NULL LIMIT :limit), erased AS (
         UPDATE personal_data SET value = NULL FROM events JOIN page USING (stream_id, stream_type)
-         WHERE subject = :subject AND personal_data.sequence = events.sequence
+         WHERE subject = :subject AND personal_data.sequence = events.sequence AND value IS NOT NULL
     )
     SELECT stream_type, array_agg(DISTINCT stream_id) FROM page GROUP BY stream_type
     """  # noqa: S608  (a constant)
 )
 DELETE_SNAPSHOTS = text(f"DELETE FROM snapshots WHERE (stream_id, stream_type) IN ({_STREAMS})")  # noqa: S608
+# The error of a projection may quote a value.
+CLEAR_QUARANTINE_REASONS = text(
+    f"""
+    UPDATE quarantined_streams SET reason = 'personal data was erased', retry_at = now()
+     WHERE stream_id IN (SELECT stream_id FROM ({_STREAMS}) AS streams)
+    """  # noqa: S608  (a constant)
+)
 COUNT_PLAIN_EVENTS = text(
     """
     SELECT count(DISTINCT sequence) FROM personal_data JOIN events USING (sequence)
      WHERE subject = :subject AND data #> path <> 'null'
     """
 )
-SELECT_TIME = text("SELECT clock_timestamp()")
+# Runs after the commit that erased the values. Later attempts keep the time, so they wait for no newer transactions.
+RECORD_ERASURE_TIME = text(
+    """
+    UPDATE personal_data SET erased_at = clock_timestamp()
+     WHERE subject = :subject AND value IS NULL AND erased_at IS NULL
+    """
+)
+SELECT_ERASURE_TIME = text("SELECT max(erased_at) FROM personal_data WHERE subject = :subject")
 HAS_OLDER_TRANSACTION = text(
     """
     SELECT EXISTS (SELECT FROM pg_stat_activity
@@ -74,21 +88,23 @@ def erasure_failpoints(service: str) -> tuple[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class StoredTypes:
-    """The types of the payloads that a service stores, each by the name under which it is stored."""
+    """The types of the payloads that a service stores, each by the name under which it is stored.
+
+    A message's name is `topic:type`. A saga has one input for each version. The marks of each apply to all instances of
+    the saga, also to those of a version that had no marks.
+    """
 
     aggregates: Mapping[str, type[Aggregate]]
     messages: Mapping[str, type]
     timers: Mapping[str, type]
-    sagas: Mapping[str, type]
-    external_calls: Mapping[str, type]
+    sagas: Sequence[tuple[str, type]]
+    actions: Mapping[str, type]
 
     def find_marked(self) -> list[type]:
         """Return the types that have personal data."""
         events = [event for cls in self.aggregates.values() for event in definition_of(cls).events.classes]
-        others = [
-            cls for types in (self.messages, self.timers, self.sagas, self.external_calls) for cls in types.values()
-        ]
-        return [cls for cls in (*events, *others) if marked_fields(cls)]
+        requests = [*self.messages.values(), *self.timers.values(), *self.actions.values()]
+        return [cls for cls in (*events, *requests, *(cls for _, cls in self.sagas)) if marked_fields(cls)]
 
 
 class Eraser:
@@ -112,17 +128,20 @@ class Eraser:
             pass
         failpoint(after_events)
         await self._wait_for_readers(request.subject)
+        # A handler that had read the data may have passed it on meanwhile.
+        await self._erase_unfinished_work(request.subject)
         async with self._context.unit() as unit:
             await self._erase_copies(Transaction(unit, request.subject), request)
             plain_events = await unit.connection.scalar(COUNT_PLAIN_EVENTS, subject)
         failpoint(after_function)
-        # A handler that had read the data may have passed it on meanwhile.
-        await self._erase_unfinished_work(request.subject)
         return ErasureResult(plain_events)
 
     async def _search_older_data(self) -> None:
         events = {name: definition_of(cls).events for name, cls in self._types.aggregates.items()}
-        sagas = {name: marked_keys(cls) for name, cls in _marked(self._types.sagas).items()}
+        sagas: dict[str, list[str]] = {}
+        for name, cls in self._types.sagas:
+            if keys := marked_keys(cls):
+                sagas[name] = sorted({*sagas.get(name, ()), *keys})
         deadline = self._context.clock.monotonic() + SEARCH_SECONDS_MAX
         for search in (
             partial(older_data.search_events, aggregates=events),
@@ -141,8 +160,8 @@ class Eraser:
         for table, types in (
             (work_tables.DEFERRED_MESSAGES, messages),
             (work_tables.TIMERS, _marked(self._types.timers)),
-            (work_tables.SAGAS, _marked(self._types.sagas)),
-            (work_tables.EXTERNAL_CALLS, _marked(self._types.external_calls)),
+            *((work_tables.SAGAS, _marked({name: cls})) for name, cls in self._types.sagas),
+            (work_tables.EXTERNAL_CALLS, _marked(self._types.actions)),
             (work_tables.DEFERRED_EVENTS, messages),
             (work_tables.OUTBOX, messages),
         ):
@@ -162,10 +181,11 @@ class Eraser:
         """Wait until no transaction or cache can have a value that it read before the erasure."""
         clock = self._context.clock
         deadline = clock.monotonic() + TRANSACTION_WAIT_SECONDS_MAX
+        await self._database.execute_write(RECORD_ERASURE_TIME, {"subject": subject})
         async with self._database.read() as connection:
-            if not await connection.scalar(HAS_EVENTS, {"subject": subject}):
+            erased = {"time": await connection.scalar(SELECT_ERASURE_TIME, {"subject": subject})}
+            if erased["time"] is None:
                 return
-            erased = {"time": await connection.scalar(SELECT_TIME)}
             while await connection.scalar(HAS_OLDER_TRANSACTION, erased):
                 if clock.monotonic() > deadline:
                     raise _waiting_for("a long database transaction to end")
@@ -179,9 +199,14 @@ class Eraser:
         if projection := await connection.scalar(SELECT_REBUILD, {"prefix": SCHEMA_PREFIX}):
             raise _waiting_for(f"the rebuild of {projection} to end; if it has stopped, start it again")
         await connection.execute(DELETE_SNAPSHOTS, subject)
-        if self._function is not None:
-            call = HandlerCall(name_of(self._function), partial(self._function, tx, request), None)
+        await connection.execute(CLEAR_QUARANTINE_REASONS, subject)
+        if self._function is None:
+            return
+        call = HandlerCall(name_of(self._function), partial(self._function, tx, request), None)
+        try:
             await run_handler(self._context.settings, connection, call)
+        except RejectedError as error:  # A rejection would be final, although a part has been erased.
+            raise ManualActionRequiredError(error.message, code=error.code) from error
 
 
 async def _check_readable(connection: Connection, cls: type[Aggregate], ids: list[str]) -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 import msgspec
 from sqlalchemy import text
 
+from dockyard.core.context import ServiceContext
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing.events import EventCodec
@@ -26,25 +27,27 @@ LOCK_PROGRESS = text(
     """
 )
 SAVE_PROGRESS = text("UPDATE personal_data_searches SET reached = :reached WHERE marks = :marks")
+FORGET_SAGA_PROGRESS = text("DELETE FROM personal_data_searches WHERE marks LIKE 'sagas %'")
 SELECT_EVENTS = text(
     """
     SELECT sequence, stream_type, stream_id, type, schema_version, data::text FROM events
      WHERE sequence > :after AND sequence <= :last AND stream_type || ' ' || type = ANY(:types)
     """
 ).bindparams(*text_arrays("types"))
+# The value stays in the event, so the row needs only one that is not NULL.
 INSERT_VALUES = text(
     """
     INSERT INTO personal_data (sequence, subject, path, value)
-    SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path::jsonb)), value::jsonb
-      FROM unnest(:sequences, :subjects, :paths, :values) AS found (sequence, subject, path, value)
+    SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path::jsonb)), 'null'
+      FROM unnest(:sequences, :subjects, :paths) AS found (sequence, subject, path)
     ON CONFLICT DO NOTHING
     """
-).bindparams(*bigint_arrays("sequences"), *text_arrays("subjects", "paths", "values"))
-# Does what the end of a saga would have done, had it started with these sensitive fields. `:fields` has them by type.
+).bindparams(*bigint_arrays("sequences"), *text_arrays("subjects", "paths"))
+# Does what the end of a saga would have done, had it started with these sensitive fields. `:fields` has them by name.
 UPDATE_SAGAS = text(
     """
     WITH page AS (
-        SELECT saga_id, ARRAY(SELECT jsonb_array_elements_text(marks -> (saga || ' ' || version))) COLLATE "C" AS fields
+        SELECT saga_id, ARRAY(SELECT jsonb_array_elements_text(marks -> saga)) COLLATE "C" AS fields
           FROM sagas, CAST(CAST(:fields AS text) AS jsonb) AS marks
          WHERE saga_id > :after ORDER BY saga_id LIMIT :limit
     ), updated AS (
@@ -80,13 +83,12 @@ async def search_events(connection: Connection, aggregates: Mapping[str, EventCo
         (sequence, value)
         for sequence, aggregate, *event in events
         for value in _find_plain_values(aggregates[aggregate], *event)
-        if value.subject
+        if value.subject and value.is_indexable
     ]
     columns = {
         "sequences": [sequence for sequence, _ in found],
         "subjects": [value.subject for _, value in found],
         "paths": [msgspec.json.encode(value.path).decode() for _, value in found],
-        "values": [msgspec.json.encode(value.value).decode() for _, value in found],
     }
     await connection.execute(INSERT_VALUES, columns)
     await connection.execute(SAVE_PROGRESS, progress | {"reached": str(last)})
@@ -96,6 +98,8 @@ async def search_events(connection: Connection, aggregates: Mapping[str, EventCo
 def _find_plain_values(codec: EventCodec, stream_id: str, name: str, version: int, data: str) -> list[PersonalValue]:
     """Find an event's values. One that an upcaster moves has no known place, so it gets an empty path."""
     found = find_values(codec.get_class(name), msgspec.json.decode(data), stream_id)
+    if version >= codec.versions[name]:
+        return found
     moved = set()
     with suppress(Exception):  # An upcaster may raise anything, and then no handler can read the event either.
         moved = {
@@ -114,6 +118,11 @@ async def search_sagas(connection: Connection, fields: Mapping[str, Sequence[str
     last, count = (await connection.execute(UPDATE_SAGAS, values)).one()
     await connection.execute(SAVE_PROGRESS, progress | {"reached": last or after})
     return bool(count == SAGAS_PER_PAGE)
+
+
+async def restart_saga_search(context: ServiceContext) -> None:
+    """Forget the searched sagas at startup. An earlier release may have added unmarked ones, with any id."""
+    await context.database.execute_write(FORGET_SAGA_PROGRESS, {})
 
 
 def _digest(table: str, marks: Mapping[str, object]) -> str:

@@ -11,7 +11,7 @@ import msgspec
 
 from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec, contains_nul
-from dockyard.personal_data import PersonalValue, clear_values, find_values
+from dockyard.personal_data import KEY_BYTES_MAX, PersonalValue, clear_values, find_values
 
 E = TypeVar("E")
 
@@ -113,7 +113,7 @@ class EventCodec:
 
         Raises:
             TypeError: If a value would change, or could not be read, after it is stored or erased.
-            InvalidRequestError: If a string has a NUL character, which PostgreSQL cannot store.
+            InvalidRequestError: If PostgreSQL cannot store a string because of a NUL character, or index a subject.
         """
         schema, codec = self._by_class[type(domain_event)]
         data = codec.to_json(domain_event)
@@ -124,6 +124,8 @@ class EventCodec:
             return EncodedEvent(schema, full, full, ())
         if not all(value.subject for value in personal):
             raise TypeError(f"the event {schema.name} has personal data, so the field of its subject must not be empty")
+        if not all(value.is_indexable for value in personal):
+            raise InvalidRequestError(f"a subject in {schema.name} and its path may have at most {KEY_BYTES_MAX} bytes")
         clear_values(data, personal)
         try:
             codec.from_json(data)

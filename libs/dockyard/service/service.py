@@ -24,6 +24,7 @@ from dockyard.core.context import ServiceContext, commit_failpoints, open_contex
 from dockyard.db.roles import warn_about_excess_privileges
 from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
 from dockyard.erasure.eraser import ATTEMPT_TIMEOUT_SECONDS, Eraser, ErasureFunction, StoredTypes, erasure_failpoints
+from dockyard.erasure.older_data import restart_saga_search
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
@@ -57,6 +58,7 @@ from dockyard.participant.external.resolution import resolution_router
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router
+from dockyard.personal_data import marked_fields, refuse_personal_data
 from dockyard.resilience.admission import AdmissionController, ReplayCheck
 from dockyard.resilience.admission_http import (
     RateLimit,
@@ -309,18 +311,18 @@ class Service(Generic[S]):
             return function
 
         self.external_action(erase_action(self.name), timeout_seconds=ATTEMPT_TIMEOUT_SECONDS)(erase_personal_data)
+        self.resource(restart_saga_search)
         declare_failpoints(*erasure_failpoints(self.name))
         return register
 
     def _list_stored_types(self) -> StoredTypes:
         topics = (*self.published_topics, *self.subscribed_events)
-        external = [registered.action for registered in self._actions.values() if registered.is_external]
         return StoredTypes(
             aggregates={definition_of(cls).name: cls for cls in self._repositories},
-            messages={topic.codec(event).name: event for topic in topics for event in topic.events},
+            messages={f"{topic.name}:{topic.codec(event).name}": event for topic in topics for event in topic.events},
             timers={item.name: item.request_type for item in self._commands if isinstance(item.request_type, type)},
-            sagas={f"{saga.plan.name} {saga.plan.version}": saga.declaration.input_codec.type for saga in self._sagas},
-            external_calls={action.name: action.request_codec.type for action in external},
+            sagas=[(saga.plan.name, saga.declaration.input_codec.type) for saga in self._sagas],
+            actions={name: registered.action.request_codec.type for name, registered in self._actions.items()},
         )
 
     def _require_erasure(self) -> None:
@@ -330,6 +332,23 @@ class Service(Generic[S]):
                 f"{self.name} can store the personal data in {marked[0].__name__}, but could not erase it:"
                 " call `service.erasure()`, and add `erase_action` for this service to the saga that erases"
             )
+        for saga in self._sagas:
+            is_erasing = any(call.action is erase_action(self.name) for call in saga.remote_calls)
+            if is_erasing and marked_fields(saga.declaration.input_codec.type):
+                raise StartupError(
+                    f"the saga {saga.plan.name} would wait for its own end, because it erases personal data and has"
+                    " some in its input: start the erasure as a second saga, whose input has only ids"
+                )
+
+    def _refuse_personal_results(self) -> None:
+        """Repeat the check of each declaration, which cannot see the marks in a class that is defined later."""
+        results = [
+            *((name, registered.action.result_codec.type) for name, registered in self._actions.items()),
+            *((command.name, command.result_type) for command in self._commands),
+            *((step.name, step.result_codec.type) for saga in self._sagas for step in saga.plan.steps),
+        ]
+        for name, result_type in results:
+            refuse_personal_data(result_type, f"the result of {name}")
 
     def add_action(self, registered: ActionT) -> ActionT:
         """Register an implementation of an action. `action` and its variants call this."""
@@ -746,6 +765,7 @@ class Service(Generic[S]):
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
                 self._require_erasure()
+                self._refuse_personal_results()
                 require_migrations(self.name, self.migrations)
                 await check_schema(self.context.database, self.migrations, self.name)
                 for resource in self._resources:

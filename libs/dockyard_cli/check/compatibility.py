@@ -27,6 +27,8 @@ READERS_FIRST = "older replicas cannot read the new values, so deploy this chang
 KEEP_NUMBER = "restore the number, and never reuse one"
 KEEP_ORDER = "restore the order or the values, and add new members only at the end"
 CONSTANT_DEFAULT = "give the field a constant default such as None, and set the value where you create the object"
+KEEP_MARK = "keep the mark, or erasures miss the new values; if you renamed or removed the field, accept the change"
+KEEP_SUBJECT = "restore the subject, under which the stored values are erased, and add a new field for the other one"
 
 
 def _list_remedies(otherwise: str) -> dict[ChangeKind, str]:
@@ -125,8 +127,20 @@ def _compare_each(
 
 
 def _compare_payload(subject: str, old: Payload, new: Payload, *, remedies: Remedies, part: str = "") -> Findings:
+    subject = f"{subject}: {part}" if part else subject
     for change in find_payload_changes(old, new):
-        yield CheckFinding(f"{subject}: {part}" if part else subject, change.text, remedies.get(change.kind, ""))
+        yield CheckFinding(subject, change.text, remedies.get(change.kind, ""))
+    yield from _compare_marks(subject, old.personal, new.personal)
+
+
+def _compare_marks(subject: str, old: Mapping[str, str], new: Mapping[str, str]) -> Findings:
+    for path in sorted(old.keys() | new.keys()):
+        if path not in new:
+            yield CheckFinding(subject, f"the field {path} is no longer marked as personal data", KEEP_MARK)
+        elif path not in old:
+            yield CheckFinding(subject, f"the field {path} is now marked as personal data")
+        elif old[path] != new[path]:
+            yield CheckFinding(subject, f"the subject of the field {path} changed", KEEP_SUBJECT)
 
 
 def _compare_timers(prefix: str, old: ServiceContracts, new: ServiceContracts) -> Findings:
@@ -181,6 +195,7 @@ def _compare_stored_event(subject: str, old: StoredEventContract, new: StoredEve
         yield CheckFinding(subject, change, f"keep version {old.version}, or events of that version cannot be read")
     elif new.version > old.version:
         yield CheckFinding(subject, f"{change}, which the previous release cannot read after a rollback")
+        yield from _compare_marks(subject, old.payload.personal, new.payload.personal)
     else:
         yield from _compare_payload(subject, old.payload, new.payload, remedies=STORED_EVENT_REMEDIES)
 

@@ -55,11 +55,15 @@ Fields = dict[str, Shape]
 
 
 class Payload(_Record, frozen=True):
-    """The type of a request, result, event or saga input, with the fields of each object that it contains."""
+    """The type of a request, result, event or saga input, with the fields of each object that it contains.
+
+    `personal` has the path of each field that is marked as personal data, and the key of its subject or "".
+    """
 
     root: Shape
     objects: dict[str, Fields] = {}
     encoding: Literal["json", "protobuf"] = "json"
+    personal: dict[str, str] = {}
 
     def __post_init__(self) -> None:
         shapes = [self.root, *(shape for fields in self.objects.values() for shape in fields.values())]

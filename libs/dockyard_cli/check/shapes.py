@@ -40,6 +40,7 @@ from pydantic.fields import FieldInfo
 from pydantic.types import UuidVersion
 from typing_extensions import ReadOnly, is_typeddict
 
+from dockyard.personal_data import EACH, marked_fields
 from dockyard.validation import StringConstraint
 from dockyard_cli.asyncapi.schemas import protobuf_type_name
 from dockyard_cli.check.constants import describe_default, to_json
@@ -68,7 +69,11 @@ def describe_type(payload_type: Any) -> Payload:
     """
     walker = _TypeWalker(uses_pydantic=is_pydantic_dataclass(payload_type))
     root = walker.describe(payload_type, {})
-    return Payload(root, walker.objects, "protobuf" if issubclass(payload_type, Message) else "json")
+    personal = {
+        "".join("[]" if key is EACH else f".{key}" for key in path).removeprefix("."): subject
+        for path, subject in marked_fields(payload_type)
+    }
+    return Payload(root, walker.objects, "protobuf" if issubclass(payload_type, Message) else "json", personal)
 
 
 class _TypeWalker:

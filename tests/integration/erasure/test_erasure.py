@@ -2,18 +2,33 @@
 
 import asyncio
 import json
+import secrets
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
 import pytest_asyncio
+from sqlalchemy import insert
 
-from dockyard import Aggregate, PendingError, Saga, Service, event
-from dockyard.erasure import ErasureRequest, ErasureResult, erase_action, older_data
+from dockyard import (
+    Action,
+    Aggregate,
+    InDoubtError,
+    PendingError,
+    Personal,
+    RejectedError,
+    Saga,
+    Service,
+    Topic,
+    Transaction,
+    event,
+)
+from dockyard.erasure import ErasureRequest, ErasureResult, erase_action, eraser, older_data
 from dockyard.errors import StartupError
+from dockyard.timers.runner import TimerRunner
 from examples.how_to import erasure as guide
 from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (
@@ -22,18 +37,20 @@ from tests.integration.erasure.club import (
     FORGET,
     INVITATIONS,
     INVITE,
+    MEMBER_LIST,
     SEED_SQL,
     SEND_LETTER,
     Answer,
     Club,
     EmailChanged,
     Guest,
+    GuestsInvited,
     Member,
     address_of,
     invitation,
 )
 from tests.redis_namespace import NAMESPACE
-from tests.running_service import RunningService, run_service
+from tests.running_service import RunningService, rows, run_service
 from tests.stored_text import keys_with, tables_with
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -65,6 +82,12 @@ class RunningClub:
 
     async def places(self, person: str) -> set[str]:
         return await tables_with(self.running.url, address_of(person))
+
+
+@pytest.fixture
+def no_cache_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Save the second for which each erasure waits until the replicas have forgotten their aggregates."""
+    monkeypatch.setattr(eraser, "RECENT_SECONDS", 0)
 
 
 @pytest_asyncio.fixture
@@ -203,6 +226,101 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
     assert sorted(club.received, key=str) == [[address_of(GRACE), None], [None, address_of(GRACE)]]
 
 
+@pytest.mark.usefixtures("no_cache_wait")
+async def test_overlapping_long_transactions_do_not_delay_an_erasure_for_ever(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(eraser, "TRANSACTION_WAIT_SECONDS_MAX", 0)
+    async with run_service((club := Club()).service, url) as running:
+        test = RunningClub(club, running)
+        await club.join(ADA)
+        async with running.locking("SELECT"):
+            assert "a long database transaction" in str(await test.try_erase(ADA))
+        async with running.locking("SELECT"):
+            assert await test.try_erase(ADA) == ErasureResult(0)
+
+
+class GuestList:
+    """A timer's command that copies its request to a table, and then waits while `may_commit` is clear."""
+
+    def __init__(self, club: Club) -> None:
+        self.has_read, self.may_commit = asyncio.Event(), asyncio.Event()
+        self.add = club.service.command(name="add-guest", timeout_seconds=600)(self.add_guest)
+
+    async def add_guest(self, tx: Transaction, guest: Guest) -> None:
+        self.has_read.set()
+        await self.may_commit.wait()
+        await tx.session.execute(insert(MEMBER_LIST).values(member_id=guest.guest_id, email=guest.email))
+
+
+async def test_a_timer_that_is_firing_cannot_store_the_data_afterwards(url: str) -> None:
+    guests = GuestList(club := Club())
+    async with run_service(club.service, url) as running, asyncio.TaskGroup() as group:
+        test, timers = RunningClub(club, running), running.context.get(TimerRunner)
+        async with club.service.transaction() as tx:
+            tx.schedule(guests.add, Guest.of(ADA), after=timedelta(0))
+        firing = group.create_task(timers.fire_due())
+        await guests.has_read.wait()
+        await test.erase(ADA)
+        guests.may_commit.set()
+        await firing
+        assert await running.rows("SELECT * FROM member_list") == [(ADA, None)]
+
+
+@pytest.mark.usefixtures("no_cache_wait")
+async def test_a_timer_from_an_earlier_reader_cannot_fire_after_the_function(url: str) -> None:
+    class LateClub(Club):
+        async def erase_member(self, tx: Transaction, request: ErasureRequest) -> None:
+            await super().erase_member(tx, request)
+            await self.service.context.get(TimerRunner).fire_due()
+
+    guests = GuestList(club := LateClub())
+    guests.may_commit.set()
+    async with run_service(club.service, url) as running:
+        await club.join(ADA)
+        async with asyncio.TaskGroup() as group, club.service.transaction() as tx:
+            await tx.load(Member, ADA)
+            group.create_task(RunningClub(club, running).erase(ADA))
+            await until(lambda: running.rows("SELECT FROM personal_data WHERE value IS NULL"))
+            tx.schedule(guests.add, Guest.of(ADA), after=timedelta(0))
+        assert await running.rows("SELECT * FROM member_list") == [(ADA, None)]
+
+
+async def test_a_function_cannot_reject_an_erasure_for_good(url: str) -> None:
+    class RefusingClub(Club):
+        async def erase_member(self, tx: Transaction, request: ErasureRequest) -> None:
+            if self.is_broken:
+                raise RejectedError("the member has debts", code="has-debts")
+
+    club, club.is_broken = RefusingClub(), True
+    async with run_service(club.service, url) as running:
+        with pytest.raises(InDoubtError, match="has debts"):
+            await running.execute(erase_action("club"), "erasure-1", ErasureRequest(ADA))
+        club.is_broken = False
+        assert await running.execute(erase_action("club"), "erasure-1", ErasureRequest(ADA)) == ErasureResult(0)
+
+
+async def test_an_event_of_the_same_name_in_another_topic_hides_no_mark(url: str) -> None:
+    club, namesake = Club(), make_dataclass("GuestsInvited", [("guests", list[dict[str, str]])])
+    club.service.publishes(parties := Topic("parties", events=[namesake], publishers=["club"], subscribers=["bar"]))
+    async with run_service(club.service, url) as running:
+        async with club.service.transaction() as tx:
+            tx.publish(parties, namesake([{"guestId": GRACE, "e-mail": "unmarked"}]), key="party")
+            tx.publish(INVITATIONS, invitation(ADA), key="invitation")
+        assert "the messages of invitation" in str(await RunningClub(club, running).try_erase(ADA))
+        assert await RunningClub(club, running).try_erase(GRACE) == ErasureResult(0)
+
+
+@pytest.mark.usefixtures("no_cache_wait")
+async def test_the_reason_of_a_quarantine_is_erased(url: str) -> None:
+    async with run_service((club := Club()).service, url) as running:
+        await club.join(ADA)
+        quarantine = "INSERT INTO quarantined_streams VALUES ('list_member', $1, $2, 0, 1, now(), 'infinity')"
+        await running.rows(quarantine, ADA, f"ValueError: cannot parse {address_of(ADA)}")
+        await RunningClub(club, running).erase(ADA)
+        assert await tables_with(url, address_of(ADA)) == set()
+
+
 @event("EmailChanged")
 @dataclass(frozen=True)
 class UnmarkedEmail:
@@ -219,6 +337,7 @@ class UnmarkedInvitation:
     guests: list[dict[str, str]]
 
 
+@pytest.mark.usefixtures("no_cache_wait")
 async def test_data_from_before_the_mark_reads_as_erased_and_is_reported(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -256,6 +375,28 @@ async def test_data_from_before_the_mark_reads_as_erased_and_is_reported(
         assert "events" in await test.places(GRACE)
 
 
+async def test_sagas_of_a_rollback_or_of_a_retired_version_lose_the_fields(url: str) -> None:
+    ended = """
+        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)
+        VALUES ($1, 'invite', $2, 'ended', $3, '', now(), now())
+    """
+    for saga_id, version in (("second_1", INVITE.version), ("first_1", INVITE.version), ("third_1", 7)):
+        await rows(url, ended, saga_id, version, invitation(ADA).model_dump_json(by_alias=True))
+        async with run_service((club := Club()).service, url) as running:
+            await RunningClub(club, running).erase(ADA)
+        assert await tables_with(url, address_of(ADA)) == set(), saga_id
+
+
+async def test_an_older_event_with_a_huge_subject_delays_no_erasure(url: str) -> None:
+    stored = """
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        VALUES ('alan', 1, 'GuestsInvited', $1, '', now(), 'Member')
+    """
+    await rows(url, stored, invitation(secrets.token_hex(5000)).model_dump_json(by_alias=True))
+    async with run_service((club := Club()).service, url) as running:
+        assert await RunningClub(club, running).try_erase(ADA) == ErasureResult(0)
+
+
 class FragileMember(Aggregate, events=[EmailChanged]):
     def apply(self, event: Any) -> None:
         self.email = event.email.lower()
@@ -282,6 +423,41 @@ async def test_a_service_must_be_able_to_erase_what_it_stores(url: str) -> None:
     with pytest.raises(StartupError, match=r"GuestsInvited.*call `service.erasure\(\)`"):
         async with run_service(service, url):
             pass
+
+
+@dataclass(frozen=True)
+class Receipt:
+    signature: "Annotated[Signature | None, Personal()]"
+
+
+# Its result's mark cannot be seen yet.
+SIGN = Action("club", "sign", request=Answer, result=Receipt)
+
+
+@dataclass(frozen=True)
+class Signature:
+    name: str
+
+
+async def test_a_service_that_could_not_complete_an_erasure_does_not_start(url: str) -> None:
+    async def handle(tx: Transaction, request: Any) -> Any:
+        pass
+
+    receiving, signing, leaving = Service("club"), Service("club"), Service("club")
+    receiving.action(SEND_LETTER)(handle)
+    signing.action(SIGN)(handle)
+    leave = Saga("leave", input=GuestsInvited)
+    leave.step(erase_action("club"), lambda run: ErasureRequest(run.input.guests[0].guest_id), pivot=True)
+    leaving.erasure()
+    leaving.coordinator(leave)
+    for service, problem in (
+        (receiving, r"Guest.*call `service.erasure\(\)`"),
+        (signing, "the result of sign cannot have personal data"),
+        (leaving, "the saga leave would wait for its own end"),
+    ):
+        with pytest.raises((StartupError, TypeError), match=problem):
+            async with run_service(service, url):
+                pass
 
 
 async def test_the_guide_erases_a_reader(make_database: DatabaseFactory) -> None:

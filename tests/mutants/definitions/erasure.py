@@ -27,6 +27,13 @@ MUTANTS = (
         (f"{TESTS}::test_a_handler_that_has_read_the_data_cannot_store_it_again",),
     ),
     Mutant(
+        "a timer that is firing commits the data that an erasure has removed from it",
+        "libs/dockyard/erasure/work_tables.py",
+        "CASE WHEN parked THEN timer_id",
+        "CASE WHEN true THEN timer_id",
+        (f"{TESTS}::test_a_timer_that_is_firing_cannot_store_the_data_afterwards",),
+    ),
+    Mutant(
         "an erasure keeps the snapshots",
         ERASER,
         "await connection.execute(DELETE_SNAPSHOTS, subject)",

@@ -4,12 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, make_dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import pytest
 from msgspec.structs import replace
 
-from dockyard import Action, Aggregate, Saga, Service, Topic, Transaction, event
+from dockyard import Action, Aggregate, Personal, Saga, Service, Topic, Transaction, event
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
@@ -230,3 +230,23 @@ def test_the_request_that_a_timer_stores_is_compared() -> None:
     assert not find_incompatible(scheduled(TRIP), scheduled(WITH_OPTIONAL))
     assert "command remind: request" in find_incompatible(scheduled(TRIP), scheduled(WITH_REQUIRED))
     assert "no longer store" in find_incompatible(scheduled(TRIP), scheduled(list[str]))
+
+
+def marked(*marks: Personal) -> type:
+    return trip(("owner", str), ("guests", list[trip(("id", str), ("name", Annotated[str | None, "", *marks]))]))  # type: ignore[misc]
+
+
+@pytest.mark.parametrize(
+    "use", [aggregate, topic, lambda cls: action(request=cls), lambda cls: coordinator(saga(saga_input=cls))]
+)
+def test_a_mark_must_stay_and_keep_its_subject(use: Callable[[type], Declare]) -> None:
+    plain, by_key, by_id = use(marked()), use(marked(Personal())), use(marked(Personal(subject="id")))
+    assert find_incompatible(plain, by_id) == ""
+    assert "guests[].name is no longer marked as personal data: keep the mark" in find_incompatible(by_id, plain)
+    assert "the subject of the field guests[].name changed" in find_incompatible(by_key, by_id)
+
+
+def test_a_new_version_of_an_event_keeps_its_marks() -> None:
+    first, unmarked = aggregate(marked(Personal())), aggregate(versioned(marked(), 2))
+    assert "keep the mark" in find_incompatible(first, unmarked)
+    assert find_incompatible(first, aggregate(versioned(marked(Personal()), 2))) == ""

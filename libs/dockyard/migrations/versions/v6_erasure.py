@@ -6,13 +6,14 @@ revision = "v6"
 down_revision = "v5"
 
 PERSONAL_DATA = (
-    # The values of the marked fields of events. `value` is NULL once it has been erased.
+    # The values of the marked fields of events. `value` is NULL once it has been erased, which was before `erased_at`.
     """
     CREATE TABLE personal_data (
         sequence bigint NOT NULL,
         subject text COLLATE "C" NOT NULL,
         path text[] COLLATE "C" NOT NULL,
         value jsonb,
+        erased_at timestamptz,
         PRIMARY KEY (sequence, subject, path)
     )
     """,

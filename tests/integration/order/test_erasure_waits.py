@@ -1,0 +1,36 @@
+"""Tests that the waits of one customer's erasure do not burden other customers (G13)."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from dockyard import PendingError
+from order import erasure
+from order.erasure_saga import EndedOrders, ErasureInput
+from tests.conftest import DatabaseFactory
+from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.signed_in import called_by
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+
+async def test_a_quarantined_order_delays_only_its_own_customer(orders: OrderHarness) -> None:
+    await orders.append_unknown_event(await orders.place(customer_id="grace"))
+    await orders.project()
+    call: Any = None
+    assert await erasure.await_open_orders.function(call, ErasureInput("era_1", "ada")) == EndedOrders((), False)
+    with pytest.raises(PendingError, match="quarantined"):
+        await erasure.await_open_orders.function(call, ErasureInput("era_2", "grace"))
+
+
+async def test_a_customer_cannot_pile_up_waiting_requests(make_database: DatabaseFactory) -> None:
+    async with (
+        open_orders(await make_database("order", MIGRATIONS), watches_per_caller_max=1),
+        asyncio.TaskGroup() as group,
+    ):
+        with called_by("ada"):
+            requests = [group.create_task(erasure.erase("ada", 600)) for _ in range(2)]
+        done, waiting = await asyncio.wait(requests, timeout=WAIT_TIMEOUT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        for request in waiting:
+            request.cancel()
+    assert [request.result().status for request in done] == ["in-progress"]
