@@ -151,8 +151,8 @@ class Flattened(BaseModel):
 
 HIDING_TYPES = (
     *(Person | str, tuple[Person, int], Pair, Listed, Tree, RootModel[list[Person]], PeoplePage),
-    NewType("Leader", Person),  # type: ignore[misc]
-    create_model("Team", people=TypeAliasType("People", list[Person])),  # type: ignore[misc]
+    NewType("Leader", Person),
+    create_model("Team", people=TypeAliasType("People", list[Person])),  # type: ignore[call-overload]
     *(CamelCase, create_model("Outer", inner=Aliased), AliasIgnored, Flattened),
     create_model("Encoded", person=Json[Person]),
 )

@@ -38,14 +38,20 @@ log = get_logger(__name__)
 # The aggregates that have events with the subject's data, erased or not.
 _STREAMS = "SELECT stream_id, stream_type FROM personal_data JOIN events USING (sequence) WHERE subject = :subject"
 HAS_VALUES = text("SELECT EXISTS (SELECT FROM personal_data WHERE subject = :subject AND value IS NOT NULL)")
+# Erases whole aggregates, because a partly erased one may not be readable. The arrays keep the plan linear even if the
+# subject has far more values than the planner expects.
 ERASE_VALUES = text(
-    f"""
-    WITH page AS ({_STREAMS} AND value IS NOT NULL LIMIT :limit), erased AS (
-        UPDATE personal_data SET value = NULL FROM events JOIN page USING (stream_id, stream_type)
-         WHERE subject = :subject AND personal_data.sequence = events.sequence AND value IS NOT NULL
+    """
+    WITH page AS MATERIALIZED (
+        SELECT DISTINCT stream_id, stream_type FROM events WHERE sequence = ANY(ARRAY(
+            SELECT sequence FROM personal_data WHERE subject = :subject AND value IS NOT NULL LIMIT :limit))
+    ), erased AS (
+        UPDATE personal_data SET value = NULL
+         WHERE subject = :subject AND value IS NOT NULL
+           AND sequence = ANY(ARRAY(SELECT sequence FROM events JOIN page USING (stream_id, stream_type)))
     )
-    SELECT stream_type, array_agg(DISTINCT stream_id) FROM page GROUP BY stream_type
-    """  # noqa: S608  (a constant)
+    SELECT stream_type, array_agg(stream_id) FROM page GROUP BY stream_type
+    """
 )
 DELETE_SNAPSHOTS = text(f"DELETE FROM snapshots WHERE (stream_id, stream_type) IN ({_STREAMS})")  # noqa: S608
 # The error of a projection may quote a value.

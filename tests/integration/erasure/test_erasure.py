@@ -397,6 +397,21 @@ async def test_an_older_event_with_a_huge_subject_delays_no_erasure(url: str) ->
         assert await RunningClub(club, running).try_erase(ADA) == ErasureResult(0)
 
 
+@pytest.mark.sweep
+async def test_an_aggregate_with_thousands_of_values_is_erased(url: str) -> None:
+    stored = """
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        SELECT 'alan', n, 'EmailChanged', '{"email": null}', '', now(), 'Member' FROM generate_series(1, 10000) AS n
+    """
+    await rows(url, stored)
+    await rows(
+        url, """INSERT INTO personal_data SELECT sequence, 'alan', '{email}', '"alan@example.com"' FROM events"""
+    )
+    async with run_service((club := Club()).service, url) as running:
+        await RunningClub(club, running).erase("alan")
+    assert await tables_with(url, "alan@example.com") == set()
+
+
 class FragileMember(Aggregate, events=[EmailChanged]):
     def apply(self, event: Any) -> None:
         self.email = event.email.lower()

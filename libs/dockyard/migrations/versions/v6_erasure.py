@@ -17,7 +17,7 @@ PERSONAL_DATA = (
         PRIMARY KEY (sequence, subject, path)
     )
     """,
-    "CREATE INDEX personal_data_by_subject ON personal_data (subject)",
+    "CREATE INDEX personal_data_by_subject ON personal_data (subject, sequence)",
     # A row can fill a null or hide a value, but not replace one. As a function, this adds no planning to a statement.
     """
     CREATE FUNCTION with_personal_data(event bigint, data jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE
