@@ -25,7 +25,6 @@ from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certifi
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
-    DatabaseUrls,
     build_database_url,
     can_connect,
     database_name,
@@ -33,6 +32,7 @@ from dockyard_cli.local.database_provisioning import (
     provision_databases,
 )
 from dockyard_cli.local.redis import new_namespace
+from dockyard_cli.local.state import DatabaseUrls
 from dockyard_cli.peer_secrets import complete_peer_secrets
 from dockyard_cli.plugins import Secrets
 from dockyard_cli.readonly_roles import ReadOnlyDatabaseRole, create_readonly_roles

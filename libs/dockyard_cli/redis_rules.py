@@ -3,11 +3,10 @@
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
-if TYPE_CHECKING:
-    from dockyard import Service
+import dockyard
 
 CONNECTION_COMMANDS = "+ping +select +client|setname"
 RATE_LIMIT_COMMANDS = "+evalsha +script|load +time +get +set +exists +decrby"
@@ -45,7 +44,7 @@ def user_name(namespace: str, service: str) -> str:
     return f"{namespace}-{service}"
 
 
-def service_rules(namespace: str, service: "Service[Any]") -> str:
+def service_rules(namespace: str, service: "dockyard.Service[Any]") -> str:
     """Return the ACL rules with which a service writes only its own keys, and reads only what its topics need."""
     # Imported lazily, because they would take a third of the import time of `dockyard up`.
     from dockyard.resilience.rate_limiter import KEY_PREFIX  # noqa: PLC0415
@@ -61,7 +60,7 @@ def namespace_rules(namespace: str) -> str:
     return f"{CONNECTION_COMMANDS} {RATE_LIMIT_COMMANDS} {MESSAGING_COMMANDS} ~{namespace}:*"
 
 
-def _messaging_keys(namespace: str, service: "Service[Any]") -> Iterator[str]:
+def _messaging_keys(namespace: str, service: "dockyard.Service[Any]") -> Iterator[str]:
     """Yield the key patterns of a service's topics. `~` allows reading and writing, and `%R~` only reading."""
     from dockyard.messaging import redis_streams as keys  # noqa: PLC0415
 

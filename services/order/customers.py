@@ -14,6 +14,7 @@ from sqlalchemy import text
 
 from dockyard import ConflictError, Transaction
 from dockyard.db import Connection, text_arrays
+from dockyard.errors import OverloadedError
 from order.domain import Order
 from order.service import service
 
@@ -74,7 +75,11 @@ SAVE_CUSTOMERS = text(
 
 
 class CustomerLimitError(ConflictError):
-    """An error for an order over a limit. Unlike `OverloadedError`, it does not roll back the rest of its group."""
+    """A wrapper for the refusal of an order over a limit. The `OverloadedError` itself would roll back its group."""
+
+    def __init__(self, refusal: OverloadedError) -> None:
+        super().__init__(refusal.message)
+        self.refusal = refusal
 
 
 @dataclass(slots=True)
@@ -97,18 +102,20 @@ class Customer:
         unfinished_max, failed_max = service.settings.unfinished_orders_max, service.settings.failed_orders_per_hour_max
         self.failure_expiries = sorted(time for time in self.failure_expiries if time > now)
         if len(self.failure_expiries) >= failed_max:
-            raise CustomerLimitError(
+            refusal = OverloadedError(
                 f"{failed_max} of your orders have failed or were cancelled recently; try again later",
                 code="too-many-failed-orders",
                 retry_after_seconds=(self.failure_expiries[-failed_max] - now).total_seconds(),
             )
+            raise CustomerLimitError(refusal)
         # Each unfinished order may still fail.
         if len(self.open_orders) >= min(unfinished_max, failed_max - len(self.failure_expiries)):
-            raise CustomerLimitError(
+            refusal = OverloadedError(
                 f"you have {len(self.open_orders)} unfinished orders; confirm their payments, or wait until one ends",
                 code="too-many-unfinished-orders",
                 retry_after_seconds=UNFINISHED_RETRY_AFTER_SECONDS,
             )
+            raise CustomerLimitError(refusal)
 
     def add_unfinished(self, tx: Transaction, order: Order) -> None:
         """Count an order whose checkout or cancellation starts in this transaction."""

@@ -11,7 +11,7 @@ from sqlalchemy import select
 
 from dockyard import ConflictError, InDoubtError, InvalidRequestError, RejectedError, Transaction
 from dockyard.auth import current_caller
-from dockyard.errors import IdempotencyKeyReusedError, OverloadedError
+from dockyard.errors import IdempotencyKeyReusedError
 from dockyard.participant import CallResult
 from dockyard.runtime import EnvelopeEncryptor
 from dockyard.telemetry import record_error
@@ -121,7 +121,7 @@ async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> Call
             raise
         raise IdempotencyKeyReusedError(error.message, details={"order_id": original.value.order_id}) from error
     except CustomerLimitError as error:
-        raise OverloadedError(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
+        raise error.refusal from None
     except InDoubtError:
         # The order may have been stored. If it was not, the slot expires.
         holds_slot = True

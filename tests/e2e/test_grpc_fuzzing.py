@@ -17,7 +17,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
 from shop.cart.v1 import cart_pb2
 from shop.inventory.v1 import inventory_pb2
-from shop.order.v1 import order_pb2, products_pb2
+from shop.order.v1 import erasure_pb2, order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
 from shop.shipping.v1 import shipping_pb2
 from tests.e2e.platform_client import full_access_headers
@@ -27,7 +27,7 @@ SEED = os.environ.get("DOCKYARD_SEED", "0")
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_TIMEOUT_SECONDS = 30.0
 CONTRACTS = {
-    "order": (order_pb2, products_pb2, coordination_pb2),
+    "order": (order_pb2, products_pb2, erasure_pb2, coordination_pb2),
     "inventory": (inventory_pb2, participant_pb2),
     "payment": (payment_pb2, participant_pb2),
     "shipping": (shipping_pb2, participant_pb2),
@@ -63,6 +63,8 @@ def metadata_for(platform: LocalPlatform, service: str, method: str) -> tuple[tu
     """Return the credentials of a service or user that may call a method."""
     if method.startswith(INTERNAL_METHOD_PREFIXES):
         return platform.peer_metadata("inventory" if service == "order" else "order", service)
+    if method.endswith("/EraseMe"):  # The other methods need a user who can still order.
+        return tuple(platform.auth_headers("erased").items())
     return tuple(full_access_headers(platform, service).items())
 
 
@@ -139,7 +141,9 @@ def test_every_reflected_method_is_fuzzed(service: str, fuzz_platform: LocalPlat
         with grpc.insecure_channel(f"{HOST}:{port}") as channel:
             reflected |= set(ReflectionClient(channel, service).list_methods())
     fuzzed = {method for owner, method in methods() if owner == service}
-    assert {name for name in reflected if not name.startswith("grpc.")} == fuzzed
+    # No service may call the order service's own actions.
+    closed = ("grpc.", "dockyard.v1.ParticipantService/") if service == "order" else ("grpc.",)
+    assert {name for name in reflected if not name.startswith(closed)} == fuzzed
 
 
 # Must run last. A batch reports a result per command, so an internal error may show only in the log.

@@ -151,7 +151,9 @@ def test_the_documented_examples_succeed(seeded: LocalPlatform, client: httpx.Cl
     url = seeded.urls[service]
     generated_ids: dict[str, str] = {}
     for example in example_requests(client.get(f"{url}/openapi.json").json()):
-        response = client.request(**example.arguments(url, generated_ids))
+        # The other examples need a user who can still order.
+        user = seeded.auth_headers("erased") if example.operation_id == "erase_me" else {}
+        response = client.request(**example.arguments(url, generated_ids, **user))
         if (service, example.operation_id) in CONFLICTS:
             assert response.status_code == 409, response.text
             continue

@@ -125,7 +125,7 @@ class Eraser:
     async def erase(self, request: ErasureRequest) -> ErasureResult:
         """Erase a subject's data. Raises `PendingError` while something that has a copy is unfinished."""
         if not request.subject or "\0" in request.subject:
-            raise RejectedError("the subject of an erasure must be text without NUL", code="invalid-request")
+            raise RejectedError("the subject of an erasure must be text without NUL")
         subject = {"subject": request.subject}
         after_events, after_function = erasure_failpoints(self._context.name)
         await self._search_older_data()

@@ -13,6 +13,7 @@ from dockyard.db.roles import build_grant_statement, read_role
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local.state import DatabaseUrls
 
 VERSION_MIN = 140_000
 # Connection errors that mean that the database or its role is not set up yet.
@@ -64,14 +65,6 @@ class DatabaseSpec:
     @property
     def owner(self) -> str:
         return owner_role(self.name)
-
-
-@dataclass(frozen=True, slots=True)
-class DatabaseUrls:
-    """The URLs of a database for its service and for its migrations. `owner` is empty if there is only one role."""
-
-    service: str = field(repr=False)
-    owner: str = field(default="", repr=False)
 
 
 def database_name(system: str, service: str, suffix: str = "") -> str:

@@ -15,10 +15,9 @@ import msgspec
 
 from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local.database_provisioning import DatabaseUrls
 from dockyard_cli.local.forked_module import run_module_and_exit
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from dockyard_cli.local.state import RecordedPlatformState
+from dockyard_cli.local.state import DatabaseUrls, RecordedPlatformState
 from dockyard_cli.system import System
 
 CHILD_MODULE = "dockyard_cli.local.run_migrations"

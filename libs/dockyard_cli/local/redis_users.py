@@ -7,18 +7,14 @@ saves the user in the data directory, from which the supervisor restores it afte
 import hmac
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
+import dockyard
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.redis_rules import SENTINEL_RULES, RedisUser, namespace_rules, service_rules, user_name
-
-if TYPE_CHECKING:
-    from redis.asyncio import Redis
-
-    from dockyard import Service
 
 COMMAND_TIMEOUT_SECONDS = 5.0
 
@@ -29,7 +25,7 @@ def get_user(persistent: state.PersistentPortsAndSecrets, service: str) -> Redis
     return RedisUser(user_name(persistent.redis_namespace, service), password)
 
 
-async def grant_access(home: PlatformHomeDirectory, name: str, service: "Service[Any] | None") -> None:
+async def grant_access(home: PlatformHomeDirectory, name: str, service: "dockyard.Service[Any] | None") -> None:
     """Create or update the Redis user of a service of a started instance.
 
     A service that the user starts may use every key of the instance, because its topics can change unnoticed. Its
@@ -82,7 +78,7 @@ async def can_create_users(url: str, namespace: str) -> bool:
     return True
 
 
-async def _execute(node: "Redis", command: str) -> Any:
+async def _execute(node: Any, command: str) -> Any:
     """Run an ACL command, and return None if the node is down. `restore_users` catches up with it later."""
     from redis import exceptions  # noqa: PLC0415
 
@@ -96,7 +92,7 @@ async def _execute(node: "Redis", command: str) -> Any:
 
 
 @asynccontextmanager
-async def _connect_to_all(url: str) -> AsyncIterator[Sequence[tuple["Redis", bool]]]:
+async def _connect_to_all(url: str) -> AsyncIterator[Sequence[tuple[Any, bool]]]:
     """Yield a client for each server behind a URL, with whether it is a sentinel. Redis does not replicate users."""
     # Imported lazily, because they would take a third of the import time of `dockyard up`.
     from redis.exceptions import RedisError  # noqa: PLC0415
@@ -105,7 +101,7 @@ async def _connect_to_all(url: str) -> AsyncIterator[Sequence[tuple["Redis", boo
 
     async with AsyncExitStack() as stack:
 
-        async def connect(url: str) -> "Redis":
+        async def connect(url: str) -> Any:
             return await stack.enter_async_context(
                 redis_client.open_redis(url, timeout_seconds=COMMAND_TIMEOUT_SECONDS)
             )

@@ -10,10 +10,10 @@ import msgspec
 
 from dockyard.db.schema import SchemaMismatchError, migrate, require_migrations
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local.database_provisioning import DatabaseUrls
 from dockyard_cli.local.migrate import MIGRATED_MARKER, MigrationTask
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.redis_users import grant_access
+from dockyard_cli.local.state import DatabaseUrls
 from dockyard_cli.system import System, SystemFileError
 
 GC_THRESHOLD = 1_000_000

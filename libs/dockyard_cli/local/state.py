@@ -23,6 +23,14 @@ ClusterNodes = tuple[dict[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseUrls:
+    """The URLs of a database for its service and for its migrations. `owner` is empty if there is only one role."""
+
+    service: str = field(repr=False)
+    owner: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class PersistentPortsAndSecrets:
     """Ports and secrets that a local instance keeps across restarts. A port of 0 is not assigned yet."""
 

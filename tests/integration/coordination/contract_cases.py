@@ -194,8 +194,9 @@ def _resend_commands(
 def late_messages(harness: CoordinationHarness, coordination: str) -> None:
     """Check that a saga command or event that arrives after its order was compensated leaves no effect."""
     if coordination == "choreographed":
-        order_id = _cancel_during_charge(harness, coordination)
-        _redeliver_after_settling(harness, order_id)
+        with harness.keeping_events():
+            order_id = _cancel_during_charge(harness, coordination)
+            _redeliver_after_settling(harness, order_id)
     else:
         order_id = harness.place_and_wait(harness.make_request(coordination, ship_to=UNSERVED_ADDRESS))["order_id"]
         for effect in ACTIONS:

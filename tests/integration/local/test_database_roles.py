@@ -16,7 +16,8 @@ from dockyard.db.roles import warn_about_excess_privileges
 from dockyard.db.schema import migrate
 from dockyard.errors import StartupError
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local.database_provisioning import DatabaseSpec, DatabaseUrls, build_database_url, provision_databases
+from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
+from dockyard_cli.local.state import DatabaseUrls
 from tests.database_attacks import find_successful_attacks
 from tests.integration.eventsourcing.test_rebuild import SELECT_TRIPS, book, rebuild
 from tests.integration.eventsourcing.trips import run_trips

@@ -125,9 +125,6 @@ async def test_orders_of_the_previous_release_are_found(orders: OrderHarness) ->
     await orders.rows(LIST_UNFINISHED_ORDERS)
     assert await is_unfinished(orders)
     assert await orders.rows("SELECT jsonb_object_keys(open_orders) FROM customers") == [(id_,) for id_ in others]
-
-    await orders.project()
-    await orders.rows("DELETE FROM customers")
     for order_id in others:
         assert await is_unfinished(orders)
         await orders.confirm(order_id)

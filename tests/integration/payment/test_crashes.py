@@ -16,6 +16,7 @@ import pytest
 import pytest_asyncio
 
 from dockyard.core.context import commit_failpoints
+from dockyard.erasure.eraser import erasure_failpoints
 from dockyard.errors import DockyardError
 from dockyard.grpc.client import create_channel
 from dockyard.participant.external.executor import call_failpoints
@@ -213,6 +214,7 @@ def _build_process(name: str, log_dir: Path, **settings: str) -> CrashableServic
 
 def test_every_payment_failpoint_is_covered() -> None:
     declared = {name for name in failpoints.declared_names() if name.startswith("payment.")}
+    declared -= set(erasure_failpoints("payment"))  # See tests/e2e/test_erasure.py.
     assert {failpoint.split(",")[-1] for failpoint in FAILPOINTS} == declared
 
 
