@@ -78,7 +78,7 @@ class CustomerLimitError(ConflictError):
     """A wrapper for the refusal of an order over a limit. The `OverloadedError` itself would roll back its group."""
 
     def __init__(self, refusal: OverloadedError) -> None:
-        super().__init__(refusal.message)
+        super().__init__(refusal.message, code=refusal.code, retry_after_seconds=refusal.retry_after_seconds)
         self.refusal = refusal
 
 

@@ -85,13 +85,6 @@ CI_STAGES = (
         "Each mutant fits the source, and names a test that CI runs",
         f"{PYTHON} -m tests.mutants --check",
     ),
-    Stage(
-        "asyncapi",
-        "The output of `dockyard asyncapi`, with the official parser",
-        f'make .venv/asyncapi/.installed && NODE_PATH="$PWD/.venv/asyncapi/node_modules" {PYTEST}'
-        " tests/docs/asyncapi_checks.py",
-        (NPM,),
-    ),
     Stage("docs", "The documentation site and its links", "make docs"),
     Stage("types", "mypy in strict mode", "make types"),
     Stage(
@@ -152,6 +145,13 @@ SLOW_STAGES = (
         f"DOCKYARD_FUZZ_EXAMPLES=${{DOCKYARD_FUZZ_EXAMPLES:-100}} DOCKYARD_FUZZ_CALLS=${{DOCKYARD_FUZZ_CALLS:-200}}"
         f" {PYTEST} tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_fuzzing.py",
         timeout_minutes=60,
+    ),
+    Stage(
+        "asyncapi",
+        "The output of `dockyard asyncapi`, with the official parser",
+        f'make .venv/asyncapi/.installed && NODE_PATH="$PWD/.venv/asyncapi/node_modules" {PYTEST}'
+        " tests/docs/asyncapi_checks.py",
+        (NPM,),
     ),
     Stage("clients", "Generated Go and TypeScript clients", f"{PYTEST} tests/e2e/clients/example_client_checks.py"),
     Stage(

@@ -25,6 +25,8 @@ from tests.conftest import PlatformFactory
 from tests.integration.local.test_platform_cli import DOCKYARD, clean_environ
 from tests.waiting import eventually
 
+pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("cli-output")]
+
 PIPE = 0
 WIDTHS = (60, 80, 200, PIPE)
 # The CLI emits only colour codes. Any other control sequence must have come from the data.
@@ -296,7 +298,6 @@ def test_commands_take_the_start_of_an_id_or_the_last_order(cli: CliHarness) -> 
     assert cli.run("order cancel --wait 0").err == f"using the last order, {last}\n"
 
 
-@pytest.mark.sweep
 def test_an_operator_sees_what_an_order_waits_for_and_aborts_it(start_platform: PlatformFactory) -> None:
     with start_platform(PlatformOptions(store_traces=True)) as platform:
         cli = CliHarness(platform, {})

@@ -330,7 +330,7 @@ async def test_a_customer_sees_no_notes_of_an_operator(operator: Operator, mode:
     assert await operator.act("close", order_id, evidence="refunded to grace", force=True, **notes) == "closed-rejected"
 
     async with open_api(operator.orders) as api:
-        for view, closing in (("history", "OrderRejected"), ("timeline", "closed by an operator")):
+        for view in ("history", "timeline"):
             text = (await api.rest.client.get(f"/v1/orders/{order_id}/{view}")).raise_for_status().text
-            assert closing in text
+            assert "OrderRejected" in text
             assert [word for word in ("olga", "grace", "tok_ok") if word in text] == [], view

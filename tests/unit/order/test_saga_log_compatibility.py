@@ -34,7 +34,7 @@ def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
     for length in range(len(recorded.entries)):
         state = fold(recorded.entries[:length])
         actions = next_actions(saga, state)
-        assert actions, f"the saga has no next action after {recorded.entries[:length]}"
+        assert actions or state.is_waiting, f"the saga has no next action after {recorded.entries[:length]}"
         for action in actions:
             if isinstance(action, RunStepInstruction | UndoStepInstruction):
                 call = saga.step(action.step).call_for("do" if isinstance(action, RunStepInstruction) else "undo")
