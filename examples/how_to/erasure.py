@@ -1,13 +1,15 @@
-"""A service that keeps a library's readers as events, and can erase a reader's e-mail address from them."""
+"""A library that keeps its readers as events, a mail service that copies their addresses, and an erasure in both."""
 
 from dataclasses import dataclass
 from typing import Annotated
 
-from sqlalchemy import update
+from fastapi import Security
+from sqlalchemy import Column, MetaData, Table, Text, update
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from dockyard import Aggregate, Personal, RecordedEvent, Saga, Service, Transaction
+from dockyard import Aggregate, Personal, RecordedEvent, Saga, Service, Topic, Transaction
+from dockyard.auth import Caller, authenticate
 from dockyard.erasure import ErasureRequest, erase_action
 
 
@@ -15,6 +17,15 @@ from dockyard.erasure import ErasureRequest, erase_action
 class ReaderJoined:
     reader_id: str
     email: Annotated[str | None, Personal(subject="reader_id")]
+
+
+@dataclass(frozen=True)
+class NewsletterRequested:
+    reader_id: str
+    email: Annotated[str | None, Personal(subject="reader_id")]
+
+
+READERS = Topic("readers", events=[NewsletterRequested], publishers=["library"], subscribers=["mail"])
 
 
 class Reader(Aggregate, events=[ReaderJoined]):
@@ -37,6 +48,20 @@ class ReaderRow(Base):
 
 service = Service("library")
 readers = service.repository(Reader)
+service.publishes(READERS)
+
+
+@dataclass(frozen=True)
+class Joined:
+    reader_id: str
+
+
+@service.command()
+async def join(tx: Transaction, request: ReaderJoined) -> Joined:
+    tx.add(reader := Reader(request.reader_id))
+    reader.record(request)
+    tx.publish(READERS, NewsletterRequested(request.reader_id, request.email), key=request.reader_id)
+    return Joined(request.reader_id)  # Only the id, because the result is stored.
 
 
 @service.projection(of=Reader, tables=[ReaderRow])
@@ -51,6 +76,7 @@ async def erase_reader(tx: Transaction, request: ErasureRequest) -> None:
 
 forget = Saga("forget-reader", input=ErasureRequest)
 forget.step(erase_action("library"), lambda run: run.input, pivot=True)
+forget.step(erase_action("mail"), lambda run: run.input, name="erase-in-mail")
 sagas = service.coordinator(forget)
 
 
@@ -64,3 +90,24 @@ async def forget_reader(tx: Transaction, request: ErasureRequest) -> Started:
     saga_id = tx.new_id("erasure")
     sagas.start(tx, forget, saga_id, request)
     return Started(saga_id)
+
+
+@service.app.delete("/readers/me", status_code=202)
+async def delete_reader(caller: Annotated[Caller, Security(authenticate)]) -> Started:
+    return await forget_reader(ErasureRequest(caller.subject))
+
+
+# In a real system, the second service is a package of its own.
+recipients = Table("recipients", MetaData(), Column("reader_id", Text, primary_key=True), Column("email", Text))
+mail = Service("mail")
+
+
+@mail.subscribe(READERS, NewsletterRequested)
+async def add_recipient(tx: Transaction, event: NewsletterRequested) -> None:
+    if event.email is not None:  # None if the message was a dead letter during an erasure.
+        await tx.session.execute(recipients.insert().values(reader_id=event.reader_id, email=event.email))
+
+
+@mail.erasure()
+async def erase_recipient(tx: Transaction, request: ErasureRequest) -> None:
+    await tx.session.execute(recipients.delete().filter_by(reader_id=request.subject))

@@ -16,6 +16,7 @@ from typing_extensions import is_typeddict
 
 from dockyard.payload_types import annotations_of, has_serializer, is_model, is_pydantic, pydantic_fields
 
+ERASE_ACTION_NAME = "erase-personal-data"
 # In the path of a marked field, this stands for each item of a list and each value of a dict.
 EACH = None
 # PostgreSQL cannot index much more than this for a value's subject and path together.
@@ -99,7 +100,8 @@ def refuse_personal_data(payload_type: type, name: str) -> None:
     if find_marks(payload_type):
         raise TypeError(
             f"{name} cannot have personal data, because it is stored where an erasure does not look:"
-            f" replace the marked fields of {payload_type.__name__} with an id, and keep the data in a table or event"
+            f" replace the marked fields of {payload_type.__name__} with an id, and keep the data in a table or event."
+            " Do not just remove the mark, or the value outlives an erasure and is returned again to a retry"
         )
 
 
@@ -140,6 +142,11 @@ def find_marks(annotation: Any, outer: tuple[Any, ...] = ()) -> list[MarkedField
     annotation, metadata, _ = _unwrap(annotation)
     origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
     if _get_mark(metadata):
+        if record := next(filter(_is_plain_record, outer), None):
+            raise TypeError(
+                f"`Personal` cannot be used in a TypedDict or NamedTuple: make {record.__name__} a dataclass or a"
+                " Pydantic model, or mark the whole field that has this type"
+            )
         raise TypeError("`Personal` marks a whole field: write `name: Annotated[list[str] | None, Personal(...)]`")
     if any(isinstance(item, SERIALIZERS) for item in metadata):
         return _refuse_inner_marks(annotation, [annotation], outer)
@@ -153,7 +160,7 @@ def find_marks(annotation: Any, outer: tuple[Any, ...] = ()) -> list[MarkedField
     if is_model(origin):
         _refuse_inner_marks(annotation, arguments, outer)
         return _find_model_marks(origin, outer)
-    if is_typeddict(origin) or (issubclass(origin, tuple) and hasattr(origin, "_fields")):
+    if _is_plain_record(origin):
         with suppress(NameError):
             arguments = () if origin in outer else tuple(get_type_hints(origin, include_extras=True).values())
         return _refuse_inner_marks(annotation, arguments, (*outer, origin))
@@ -177,6 +184,7 @@ def _find_model_marks(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
 
 def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
     _resolve_later_names(model)
+    _refuse_marks_as_defaults(model)
     hints, keys, found = annotations_of(model), stored_keys(model), []
     for name, hint in hints.items():
         _, metadata, is_optional = _unwrap(hint)
@@ -184,7 +192,9 @@ def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
             inner = _prefix(keys.get(name, name), find_marks(hint, (*outer, model)))
             found += _refuse_inner_marks(model, [], outer, inner) if has_serializer(model, name) else inner
             continue
-        if not (is_optional and isinstance(mark, Personal)):
+        if mark is Personal:
+            raise TypeError(f"the mark of {model.__name__}.{name} needs parentheses: write `Personal()`")
+        if not is_optional:
             raise TypeError(
                 f"{model.__name__}.{name} is None after an erasure: annotate it as `Annotated[T | None, Personal(...)]`"
             )
@@ -195,6 +205,25 @@ def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
             )
         found.append(MarkedField((keys[name],), subject and keys[subject]))
     return found
+
+
+def _refuse_marks_as_defaults(model: Any) -> None:
+    if issubclass(model, msgspec.Struct):  # It has defaults only for its last fields.
+        defaults = dict(zip(reversed(model.__struct_fields__), reversed(model.__struct_defaults__), strict=False))
+    else:
+        fields = pydantic_fields(model) if is_pydantic(model) else model.__dataclass_fields__
+        defaults = {name: field.default for name, field in fields.items()}
+    for name, default in defaults.items():
+        if _get_mark([default]):
+            raise TypeError(
+                f"`Personal` marks nothing as the default of {model.__name__}.{name}:"
+                f" write `{name}: Annotated[T | None, Personal(...)]`"
+            )
+
+
+def _is_plain_record(cls: Any) -> bool:
+    """Return whether `cls` is a `TypedDict` or a `NamedTuple`."""
+    return is_typeddict(cls) or (isinstance(cls, type) and issubclass(cls, tuple) and hasattr(cls, "_fields"))
 
 
 def _resolve_later_names(model: Any) -> None:

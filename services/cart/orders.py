@@ -8,7 +8,7 @@ import httpx
 from cart.schemas import CheckoutIn
 from cart.service import service
 from cart.store import CartKey
-from dockyard import DockyardError, InDoubtError, UnavailableError
+from dockyard import ConflictError, DockyardError, InDoubtError, UnavailableError
 from dockyard.errors import (
     IdempotencyKeyReusedError,
     InvalidRequestError,
@@ -83,5 +83,7 @@ def _to_error(response: httpx.Response) -> DockyardError:
         # The customer needs to know which limit applies, or that their data is being erased.
         code, message = response.json()["code"], response.json()["detail"]
     delay = response.headers.get("Retry-After", "")
+    if response.status_code == 409 and code and not delay:
+        return ConflictError(message, code=code)
     error_class = ERRORS.get(response.status_code, InDoubtError)
     return error_class(message, code=code, retry_after_seconds=int(delay) if delay.isdecimal() else None)

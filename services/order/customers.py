@@ -103,7 +103,7 @@ class Customer:
         self.failure_expiries = sorted(time for time in self.failure_expiries if time > now)
         if len(self.failure_expiries) >= failed_max:
             refusal = OverloadedError(
-                f"{failed_max} of your orders have failed or were cancelled recently; try again later",
+                f"{failed_max} of your orders have failed or were cancelled recently",
                 code="too-many-failed-orders",
                 retry_after_seconds=(self.failure_expiries[-failed_max] - now).total_seconds(),
             )

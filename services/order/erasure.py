@@ -3,7 +3,7 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from sqlalchemy import select, text, update
+from sqlalchemy import func, select, text, update
 
 from dockyard import ExternalCall, NotFoundError, PendingError, Transaction
 from dockyard.auth import current_caller
@@ -36,6 +36,8 @@ from shop.topics import ERASURES
 ORDERS_PER_SAGA_MAX = 2000
 OPEN_ORDERS_SHOWN_MAX = 20
 POLL_INTERVAL_SECONDS = 0.25
+# The end of an order does not wake the erasure, because that would cost every order a query.
+ORDER_CHECK_SECONDS_MIN, ORDER_CHECK_SECONDS_MAX = 5.0, 60.0
 # A confirmed order still needs its address.
 IS_OPEN = OrderRow.status.in_([OrderStatus.PENDING.value, OrderStatus.CONFIRMED.value])
 # The read model may lack such an order, or have an old status for it.
@@ -119,9 +121,13 @@ async def _load_erasure(erasure_id: str) -> ErasureOut:
             raise NotFoundError(f"erasure {erasure_id} not found")
         erasure, is_unfinished = row
         status = "completed" if erasure.completed_at else "in-progress" if is_unfinished else "failed"
-        open_orders = select(OrderRow.order_id).filter_by(customer_id=erasure.customer_id).where(IS_OPEN)
+        orders = select(OrderRow.order_id).filter_by(customer_id=erasure.customer_id)
+        covered = orders.where(OrderRow.placed_at <= erasure.completed_at) if erasure.completed_at else orders
+        order_count = await session.scalar(covered.with_only_columns(func.count(OrderRow.order_id)))
+        open_orders = orders.where(IS_OPEN)
         open_ids = await session.scalars(open_orders.limit(OPEN_ORDERS_SHOWN_MAX)) if status == "in-progress" else ()
-        return ErasureOut.model_validate({**vars(erasure), "status": status, "open_order_ids": [*open_ids]})
+        progress = {"status": status, "order_count": order_count, "open_order_ids": [*open_ids]}
+        return ErasureOut.model_validate(vars(erasure) | progress)
 
 
 @service.external_action(AWAIT_ORDERS)
@@ -135,7 +141,9 @@ async def await_open_orders(call: ExternalCall, request: ErasureInput) -> EndedO
         if await session.scalar(HAS_QUARANTINED_ORDER, values):
             raise PendingError("the read model has quarantined an order of the customer", timeout=WAIT_TIMEOUT)
         if await session.scalar(orders.where(IS_OPEN).limit(1)):
-            raise PendingError("the customer has open orders", timeout=WAIT_TIMEOUT)
+            waited = service.context.clock.now() - (await session.get_one(Erasure, request.erasure_id)).requested_at
+            delay = min(max(waited.total_seconds() / 2, ORDER_CHECK_SECONDS_MIN), ORDER_CHECK_SECONDS_MAX)
+            raise PendingError("the customer has open orders", timeout=WAIT_TIMEOUT, retry_after_seconds=delay)
         order_ids = tuple(await session.scalars(page.limit(ORDERS_PER_SAGA_MAX + 1)))
     return EndedOrders(order_ids[:ORDERS_PER_SAGA_MAX], has_more=len(order_ids) > ORDERS_PER_SAGA_MAX)
 

@@ -167,7 +167,10 @@ class ErasureOut(ResponseBody):
     status: Literal["in-progress", "completed", "failed"] = Field(description="`failed` if an operator has closed it.")
     requested_at: datetime
     completed_at: datetime | None
-    open_order_ids: list[str] = Field(description="Up to 20 of the orders that the erasure waits for.")
+    order_count: int = Field(description="The number of orders that it covers. 0 may mean a mistyped customer id.")
+    open_order_ids: list[str] = Field(
+        description="Up to 20 of the orders that the erasure waits for. It continues within a minute of their end."
+    )
     plain_events: int = Field(
         description="The number of events from before erasure was supported. Their addresses are hidden, but stored."
     )

@@ -4,6 +4,7 @@ Each function with an `ExternalCall` calls the payment provider, outside any tra
 keep the payment's status and the ledger in step with it.
 """
 
+import json
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -176,10 +177,10 @@ def _check_result(payment: Payment, charged: Charged) -> None:
     expected = payment.payment_id, payment.account_id, payment.amount_minor, payment.currency
     given = charged.payment_id, charged.account_id, charged.amount.minor_units, charged.amount.currency
     if given != expected or not charged.provider_reference:
-        raise InvalidRequestError(
-            f"the result needs a provider_reference, the payment_id {payment.payment_id}, and that payment's account_id"
-            " and amount"
-        )
+        amount = {"minor_units": payment.amount_minor, "currency": payment.currency}
+        result = {"payment_id": payment.payment_id, "account_id": payment.account_id, "amount": amount}
+        example = json.dumps(result | {"provider_reference": ""})
+        raise InvalidRequestError(f"the result must be {example}, with the provider's id of the charge filled in")
 
 
 @capture.before

@@ -15,7 +15,7 @@ async def test_an_operator_resolves_a_parked_call(make_database: DatabaseFactory
         assert "Took effect" not in await read(browser, "/repair")
         await visas.lose_response()
         await keep_failing(visas, REFUSED)
-        assert "Took effect" in await read(browser, "/repair")
+        assert "Took effect" in (page := await read(browser, "/repair")) and "Skip…" not in page
 
         (call,) = await list_calls(visas.running)
         form = {"kind": "message", "action": "took-effect", "targets": f"order:{call['message_id']}"}

@@ -11,13 +11,21 @@ from typing import Any
 import httpx
 import pytest_asyncio
 
-from dockyard import Service, ServiceSettings, Transaction
+from dockyard import SagaRun, Service, ServiceSettings, Transaction
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
 from dockyard_cli.console.settings import ConsoleSettings
 from tests.integration.coordinator.conftest import hotels, settings
-from tests.integration.coordinator.loans import DECLINED, Application, Loans, declare_approval
+from tests.integration.coordinator.loans import (
+    DECLINED,
+    THREE_DAYS,
+    Application,
+    Loans,
+    Review,
+    declare_approval,
+    new_saga,
+)
 from tests.integration.edge.servers import serve_http
 from tests.shop_system import SHOP
 from tests.tokens import ISSUER
@@ -97,3 +105,15 @@ async def test_timers_are_listed_and_filtered(browser: httpx.AsyncClient) -> Non
 
     assert "loan_7" in page and "in 30 d</time>" in page
     assert "No timers" in await read(browser, "/timers?command=expire")
+
+
+async def test_a_saga_past_its_pivot_cannot_be_compensated(settings: ServiceSettings, tmp_path: Path) -> None:
+    saga = new_saga()
+
+    @saga.pivot
+    async def grant(tx: Transaction, run: SagaRun[Application]) -> None: ...
+
+    saga.wait("approval", signal=Review, timeout=THREE_DAYS, default=DECLINED)
+    async with Loans(saga).running(settings) as loans, open_browser(loans.service, tmp_path) as browser:
+        page = await read(browser, f"/transactions/{await loans.start_waiting()}")
+    assert re.findall(r'<button name="action" value="(\w+)"', page) == ["signal"]

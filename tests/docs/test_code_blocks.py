@@ -25,6 +25,7 @@ TESTED_BLOCKS = {
     ("README.md", "text"): "tests/e2e/test_readme.py",
     ("docs/authentication.md", "text"): "tests/e2e/test_readme.py",
     ("docs/carts.md", "text"): "tests/e2e/test_readme.py",
+    ("docs/data-retention.md", "sql"): "tests/integration/erasure/test_erasure.py",
     ("docs/deployment.md", "json"): "tests/docs/test_examples.py",
     ("docs/how-to/add-a-service.md", "text"): "tests/examples/generator_checks.py",
     ("docs/how-to/develop-and-debug.md", "json"): "tests/integration/local/test_dev.py",

@@ -73,7 +73,7 @@ def test_a_failed_restart_shows_its_reason(hotels: RunningSystem) -> None:
     source = main.read_text()
     main.write_text('raise SystemExit("the steps have changed")')
     try:
-        with pytest.raises(UnavailableError, match=r"ends with: .*the steps have changed"):
+        with pytest.raises(UnavailableError, match=r"has: .*the steps have changed"):
             hotels.platform.rolling_restart("hotels")
     finally:
         main.write_text(source)

@@ -24,6 +24,7 @@ from dockyard import (
     Transaction,
     mark_personal,
 )
+from dockyard.erasure import ErasureRequest, erase_action
 from dockyard.payloads import Codec
 from dockyard.personal_data import clear_values, find_values
 from dockyard.saga import InvalidSagaDefinitionError
@@ -162,17 +163,38 @@ HIDING_TYPES = (
     ("annotation", "remedy"),
     [
         (Annotated[str, Personal()], "is None after an erasure"),
-        (Annotated[str | None, Personal], "is None after an erasure"),
+        (Annotated[str | None, Personal], "needs parentheses"),
         (Annotated[str | None, Personal(subject="missing")], "must be an unmarked str, int or UUID field"),
         (Annotated[str | None, Personal(subject="field")], "must be an unmarked str, int or UUID field"),
         (list[Annotated[str | None, Personal()]], "marks a whole field"),
-        (Typed, "marks a whole field"),
+        (Typed, "make Typed a dataclass"),
         *((hidden, "mark the whole field") for hidden in HIDING_TYPES),
     ],
 )
 def test_a_mark_that_could_not_be_erased_is_refused(annotation: Any, remedy: str) -> None:
     with pytest.raises(TypeError, match=remedy):
         Codec(make_dataclass("Payload", [("field", annotation)]))
+
+
+@pytest.mark.parametrize("mark", [Personal(), Personal])
+def test_a_mark_as_a_default_is_refused(mark: Any) -> None:
+    fields: Any = [("person_id", str), ("name", str | None, mark), ("age", int, 0)]
+    for model in (
+        make_dataclass("Payload", fields),
+        pydantic.dataclasses.dataclass(make_dataclass("Payload", fields)),
+        msgspec.defstruct("Payload", fields),
+        create_model("Payload", name=(str | None, mark)),
+    ):
+        with pytest.raises(TypeError, match=r"default of Payload.name: write `name: Annotated"):
+            Codec(model)
+
+
+def test_mistakes_in_declaring_an_erasure_name_their_remedy() -> None:
+    decorator: Any = Service("club").erasure
+    with pytest.raises(TypeError, match="needs parentheses"):
+        decorator(print)
+    with pytest.raises(InvalidSagaDefinitionError, match="pivot=True"):
+        Saga("forget", input=ErasureRequest).step(erase_action("club"), lambda run: run.input)
 
 
 def test_results_and_signals_cannot_have_personal_data() -> None:
@@ -189,7 +211,9 @@ def test_results_and_signals_cannot_have_personal_data() -> None:
         lambda: saga.local()(step),
         lambda: saga.wait("answer", signal=Group, timeout=timedelta(days=1)),
     ):
-        with pytest.raises((TypeError, InvalidSagaDefinitionError), match="cannot have personal data"):
+        with pytest.raises(
+            (TypeError, InvalidSagaDefinitionError), match=r"cannot have personal data.*Do not just remove"
+        ):
             declare()
 
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from dockyard.participant.action import Action
+from dockyard.personal_data import ERASE_ACTION_NAME
 
 
 @dataclass(frozen=True)
@@ -41,8 +42,8 @@ def erase_action(participant: str) -> Action[ErasureRequest, ErasureResult]:
     """
     return Action(
         participant,
-        "erase-personal-data",
+        ERASE_ACTION_NAME,
         request=ErasureRequest,
         result=ErasureResult,
-        describe=lambda result: f"{result.plain_events} older events keep plain data" if result.plain_events else "",
+        describe=lambda result: f"older events with plain data: {result.plain_events}" if result.plain_events else "",
     )

@@ -12,7 +12,7 @@ from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.errors import NotFoundError
+from dockyard.errors import ConflictError, NotFoundError
 from dockyard.messaging.dead_letter_types import (
     DEAD_LETTERED,
     DEFERRED,
@@ -97,6 +97,9 @@ SELECT_ACTIONS = text(
       FROM message_actions WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
     """
 ).bindparams(bindparam("before", type_=BigInteger), bindparam("limit", type_=Integer))
+SELECT_FAILING_CALL = text("SELECT 1 FROM external_calls WHERE call_id = :message_id AND error <> ''").bindparams(
+    _ROW_ID
+)
 ID_MAX = 2**63 - 1
 
 
@@ -130,6 +133,7 @@ class DeadLetterAdmin:
 
         Raises:
             NotFoundError: If there is no dead letter with this id.
+            ConflictError: If the id is that of an outside call.
         """
         return await self._apply_action(SKIP, "skip", message_id, audit_info)
 
@@ -157,6 +161,7 @@ async def _record_action(
     params = {"message_id": message_id, "action_type": action_type, **asdict(audit)}
     rows = await connection.execute(statement, params)
     if not rows:
-        remedy = "; an outside call cannot be skipped, but can be resolved" if statement is SKIP else ""
-        raise NotFoundError(f"no dead letter has the id {message_id}{remedy}")
+        if statement is SKIP and await connection.execute(SELECT_FAILING_CALL, {"message_id": message_id}):
+            raise ConflictError(f"{message_id} is an outside call, which cannot be skipped: retry or resolve it")
+        raise NotFoundError(f"no dead letter has the id {message_id}")
     return DeadLetterAuditEntry(*rows[0])

@@ -16,7 +16,7 @@ from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import check_handler, check_plain_function, name_of
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec
-from dockyard.personal_data import refuse_personal_data, stored_keys
+from dockyard.personal_data import ERASE_ACTION_NAME, refuse_personal_data, stored_keys
 from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, check_waits, compile_saga
 from dockyard.saga.definition import (
     DURATION_SECONDS_MAX,
@@ -612,6 +612,8 @@ class Saga(Generic[InputT]):
             raise self._error(f"declare the step {step.name} before `service.coordinator`")
         if step.name == declaration.first_step or step.name in declaration.steps:
             raise self._error(f"two steps are named {step.name}; pass another `name`")
+        if is_before_pivot and isinstance(step.do, RemoteCall) and step.do.action.name == ERASE_ACTION_NAME:
+            raise self._error(f"{step.name} cannot be compensated: pass `pivot=True` to it or to an earlier step")
         if when is not None:
             check_plain_function(when, "run")
             if step.kind is StepKind.PIVOT:

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hash
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Generic, TypeVar, cast, overload
+from typing import Any, Generic, Never, TypeVar, cast, overload
 
 import httpx
 import typing_extensions
@@ -294,13 +294,15 @@ class Service(Generic[S]):
             ExternalActionHandler(lambda: self.context, action, function, labels, timeout_seconds, options)
         )
 
-    def erasure(self) -> Callable[[ErasureFunction], ErasureFunction]:
+    def erasure(self, *arguments: Never) -> Callable[[ErasureFunction], ErasureFunction]:
         """Implement `erase_action` in this service, which erases one person's marked fields. See `dockyard.erasure`.
 
         The result is a decorator for `async def erase(tx, request)`, which overwrites the copies in the service's own
         tables and read models. It runs at least once, when the events already read as erased. If it raises, the erasure
         is retried. A service without such copies needs only the call.
         """
+        if arguments:
+            raise TypeError("the decorator needs parentheses: write `@service.erasure()`")
 
         async def erase_personal_data(call: ExternalCall, request: ErasureRequest) -> ErasureResult:
             return await Eraser(self.context, self._list_stored_types(), self._erasure_function).erase(request)
@@ -324,6 +326,16 @@ class Service(Generic[S]):
             sagas=[(saga.plan.name, saga.declaration.input_codec.type) for saga in self._sagas],
             actions={name: registered.action.request_codec.type for name, registered in self._actions.items()},
         )
+
+    def check_personal_data(self) -> None:
+        """Check that an erasure can reach all marked fields of this service. Startup and `dockyard check` call this.
+
+        Raises:
+            StartupError: If the service lacks `erasure`, or a saga that erases has a marked field in its input.
+            TypeError: If a result has a marked field.
+        """
+        self._require_erasure()
+        self._refuse_personal_results()
 
     def _require_erasure(self) -> None:
         marked = self._list_stored_types().find_marked()
@@ -764,8 +776,7 @@ class Service(Generic[S]):
             raise RuntimeError(f"the service {self.name} is already running in this process")
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
-                self._require_erasure()
-                self._refuse_personal_results()
+                self.check_personal_data()
                 require_migrations(self.name, self.migrations)
                 await check_schema(self.context.database, self.migrations, self.name)
                 for resource in self._resources:

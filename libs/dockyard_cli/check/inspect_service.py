@@ -5,6 +5,7 @@ import sys
 
 import msgspec
 
+from dockyard.errors import StartupError
 from dockyard_cli.asyncapi.document import import_service
 from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
 from dockyard_cli.check.findings import CheckFinding
@@ -32,7 +33,11 @@ def _inspect(task: InspectionTask) -> InspectionReport:
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         message = f"they cannot be applied to an empty database: {describe_error(error, task.system)}"
         problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]
-    return InspectionReport(contracts, topics, problems)
+    try:
+        service.check_personal_data()
+    except (StartupError, TypeError) as error:
+        return InspectionReport(contracts, topics, problems, [CheckFinding(f"{task.service}: startup", str(error))])
+    return InspectionReport(contracts, topics, problems, [])
 
 
 if __name__ == "__main__":

@@ -6,11 +6,13 @@ import sys
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import msgspec
 
 from dockyard_cli.check.contracts import FORMAT, ServiceContracts, SystemContracts, TopicContract
 from dockyard_cli.check.findings import CheckFinding
+from dockyard_cli.check.wiring import find_uncalled_erasures, find_unknown_participants
 from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.system import System, SystemFileError
 
@@ -35,10 +37,19 @@ class InspectionReport(msgspec.Struct, frozen=True):
     contracts: ServiceContracts
     topics: dict[str, TopicContract]
     migration_problems: list[CheckFinding]
+    declaration_problems: list[CheckFinding]
 
 
-def inspect_system(system: System, database_urls: Mapping[str, str]) -> tuple[SystemContracts, list[CheckFinding]]:
-    """Return a system's current contracts, and the problems of its migrations.
+class SystemInspection(NamedTuple):
+    """A system's current contracts, and the problems that accepting them does not solve."""
+
+    contracts: SystemContracts
+    migration_problems: list[CheckFinding]
+    declaration_problems: list[CheckFinding]
+
+
+def inspect_system(system: System, database_urls: Mapping[str, str]) -> SystemInspection:
+    """Return a system's current contracts, and the problems of its migrations and declarations.
 
     Raises:
         SystemFileError: If a service cannot be imported, or two services disagree about a topic.
@@ -47,8 +58,11 @@ def inspect_system(system: System, database_urls: Mapping[str, str]) -> tuple[Sy
     with ThreadPoolExecutor(os.cpu_count()) as threads:
         reports = dict(zip(system.services, threads.map(_run_child, tasks), strict=True))
     services = {name: report.contracts for name, report in reports.items()}
-    problems = [problem for report in reports.values() for problem in report.migration_problems]
-    return SystemContracts(FORMAT, services, _merge_topics(reports)), problems
+    contracts = SystemContracts(FORMAT, services, _merge_topics(reports))
+    migrations = [problem for report in reports.values() for problem in report.migration_problems]
+    declarations = [problem for report in reports.values() for problem in report.declaration_problems]
+    declarations += [*find_unknown_participants(system, contracts), *find_uncalled_erasures(contracts)]
+    return SystemInspection(contracts, migrations, declarations)
 
 
 def _run_child(task: InspectionTask) -> InspectionReport:

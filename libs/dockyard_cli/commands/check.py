@@ -9,9 +9,8 @@ import typer
 from rich.console import Group
 
 from dockyard_cli.check.compatibility import find_changes
-from dockyard_cli.check.contracts import SystemContracts
 from dockyard_cli.check.findings import CheckFinding
-from dockyard_cli.check.inspection import inspect_system
+from dockyard_cli.check.inspection import SystemInspection, inspect_system
 from dockyard_cli.check.snapshot_file import SnapshotFileError, get_snapshot_path, read_snapshot, write_snapshot
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.temp_platform import temporary_platform
@@ -36,10 +35,11 @@ class CheckReport:
     incompatible: Sequence[CheckFinding]
     compatible: Sequence[CheckFinding]
     migrations: Sequence[CheckFinding]
+    declarations: Sequence[CheckFinding]
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exit_codes_help("a change is not accepted yet, or the migrations have a problem"))(check)
+    app.command(epilog=exit_codes_help("a change is not accepted yet, or a migration or declaration is wrong"))(check)
 
 
 def check(
@@ -65,24 +65,25 @@ def check(
         if not accept:
             raise
         accepted = None
-    current, problems = _inspect_with_databases(system) if database else inspect_system(system, {})
+    current, migrations, declarations = _inspect_with_databases(system) if database else inspect_system(system, {})
     changes = find_changes(accepted, current) if accepted else []
     if accept:
         write_snapshot(path, current)
     report = CheckReport(
-        ok=not problems and (accept or not changes),
+        ok=not (migrations or declarations) and (accept or not changes),
         accepted=accept,
         snapshot=str(path),
         incompatible=[change for change in changes if change.remedy],
         compatible=[change for change in changes if not change.remedy],
-        migrations=problems,
+        migrations=migrations,
+        declarations=declarations,
     )
     print_result(report, as_json, lambda: Group(*map(PlainTextLine, _format_report(report))))
     if not report.ok:
         raise typer.Exit(EXIT_FAILED)
 
 
-def _inspect_with_databases(system: System) -> tuple[SystemContracts, list[CheckFinding]]:
+def _inspect_with_databases(system: System) -> SystemInspection:
     with temporary_platform(PlatformOptions(provision_only=True, migrate=False, system=system)) as platform:
         try:
             return inspect_system(system, platform.database_owner_urls)
@@ -97,6 +98,7 @@ def _format_report(report: CheckReport) -> Iterator[str]:
         ("Compatible changes:", report.compatible),
         ("Incompatible changes:", report.incompatible),
         ("Problems with migrations:", report.migrations),
+        ("Problems with declarations:", report.declarations),
     ):
         if findings:
             yield heading
@@ -108,6 +110,8 @@ def _format_report(report: CheckReport) -> Iterator[str]:
     yield _summarise(report)
     if report.migrations:
         yield "The migrations must be corrected. `--accept` does not apply to them."
+    if report.declarations:
+        yield "The declarations must be corrected. `--accept` does not apply to them."
 
 
 def _summarise(report: CheckReport) -> str:

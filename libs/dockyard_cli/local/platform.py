@@ -25,7 +25,7 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import control_requests, orphans, state
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
-from dockyard_cli.local.polling import last_error_line, wait_until
+from dockyard_cli.local.polling import startup_error_line, wait_until
 from dockyard_cli.local.processes import send_signal, wait_for_exit
 from dockyard_cli.local.service_config import (
     process_environ,
@@ -326,13 +326,14 @@ class LocalPlatform(TokenSource):
         Raises:
             UnavailableError: If the new process does not become ready. The old one keeps running.
         """
-        previous = self.process_state(name).process
+        previous, log = self.process_state(name).process, self._home.log(name)
+        log_bytes = log.stat().st_size if log.exists() else 0
         self._send_request(name, should_run=True, rolling=True, timeout_seconds=ROLLING_RESTART_TIMEOUT_SECONDS)
         pid = self.wait_ready(name)
         if previous is not None and pid == previous.pid:
             raise UnavailableError(
                 f"the new {name} process did not become ready, so the old one keeps running; `dockyard logs {name}`"
-                f" ends with: {last_error_line(self._home.log(name))}"
+                f" has: {startup_error_line(log, log_bytes)}"
             )
         return pid
 

@@ -67,11 +67,14 @@ def _report(result: Mapping[str, Any], as_json: bool) -> None:
 
 
 def _describe(result: Mapping[str, Any]) -> str:
-    summary = f"{result['erasure_id']} of {result['customer_id']}: {result['status']}"
+    orders = {0: "no orders; check the id", 1: "1 order"}.get(result["order_count"], f"{result['order_count']} orders")
+    summary = f"{result['erasure_id']} of {result['customer_id']} ({orders}): {result['status']}"
     if result["open_order_ids"]:
         return f"{summary}, until these orders are shipped or cancelled: {', '.join(result['open_order_ids'])}"
+    if result["status"] == "in-progress":
+        summary += ", and no order is open (it notices that within a minute)"
     if result["status"] != "completed":
         return f"{summary}; `dockyard tx show {result['erasure_id']}` has the steps"
     if result["plain_events"]:
-        return f"{summary}, but {result['plain_events']} older events keep an address; see docs/data-retention.md"
+        return f"{summary}; older events that keep an address: {result['plain_events']} (see docs/data-retention.md)"
     return summary

@@ -52,6 +52,7 @@ from tests.integration.erasure.club import (
 from tests.redis_namespace import NAMESPACE
 from tests.running_service import RunningService, rows, run_service
 from tests.stored_text import keys_with, tables_with
+from tests.tokens import PEER_SECRET
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # An id that JSON escapes, and another that contains it.
@@ -475,14 +476,22 @@ async def test_a_service_that_could_not_complete_an_erasure_does_not_start(url: 
                 pass
 
 
-async def test_the_guide_erases_a_reader(make_database: DatabaseFactory) -> None:
+async def test_the_guide_erases_a_reader(make_database: DatabaseFactory, clean_redis: str) -> None:
     url = await make_database("library", seed_sql=["CREATE TABLE readers (reader_id text PRIMARY KEY, email text)"])
-    async with run_service(guide.service, url, background_tasks=True, lease_seconds=30) as running:
-        async with guide.service.transaction() as tx:
-            tx.add(reader := guide.Reader("ada"))
-            reader.record(guide.ReaderJoined("ada", address_of("ada")))
+    mail_url = await make_database("mail", seed_sql=["CREATE TABLE recipients (reader_id text, email text)"])
+    options: dict[str, Any] = {"background_tasks": True, "lease_seconds": 30}
+    options |= {"redis_url": clean_redis, "redis_namespace": NAMESPACE}
+    options["peer_secrets"] = {"library": PEER_SECRET, "mail": PEER_SECRET}
+    async with (
+        run_service(guide.mail, mail_url, callers=["library"], **options) as mail,
+        mail.serve_grpc("internal") as address,
+        run_service(guide.service, url, peers={"mail": address}, callers=[], **options) as library,
+    ):
+        await guide.join(guide.ReaderJoined("ada", address_of("ada")))
         await guide.reader_list.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
-        assert await tables_with(url, address_of("ada")) == {"personal_data", "readers"}
-        await guide.forget_reader(ErasureRequest("ada"))
-        await until(lambda: running.rows("SELECT FROM sagas WHERE outcome = 'completed'"))
+        await until(lambda: mail.rows("SELECT FROM recipients"))
+        assert await tables_with(url, address_of("ada")) >= {"personal_data", "readers"}
+        assert (await library.http.delete("/readers/me")).status_code == 202
+        await until(lambda: library.rows("SELECT FROM sagas WHERE outcome = 'completed'"))
         assert (await tables_with(url, address_of("ada")), (await guide.readers.get("ada")).email) == (set(), None)
+        assert await tables_with(mail_url, address_of("ada")) == set()

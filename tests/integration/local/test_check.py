@@ -59,6 +59,33 @@ def test_a_compatible_change_fails_until_it_is_accepted(main: Path, tmp_path: Pa
     assert "note" not in (tmp_path / SNAPSHOT_FILE_NAME).read_text()
 
 
+ERASING_MAIN = """
+from dockyard import Saga, Service
+from dockyard.erasure import ErasureRequest, erase_action
+
+service = Service("users")
+service.erasure()
+forget = Saga("forget", input=ErasureRequest)
+forget.step(erase_action("user"), lambda run: run.input, pivot=True)
+service.coordinator(forget)
+"""
+
+
+def test_declarations_that_would_stop_startup_or_miss_an_erasure_are_reported(main: Path, tmp_path: Path) -> None:
+    edit(main, "trip_id: str", "name: Annotated[str | None, Personal()]")
+    edit(main, "from dockyard import", "from typing import Annotated\nfrom dockyard import Personal,")
+    (tmp_path / "dockyard.toml").write_text("[services.trips]\n[services.users]")
+    (tmp_path / "users").mkdir()
+    (tmp_path / "users/main.py").write_text(ERASING_MAIN)
+
+    code, output = check(tmp_path, "--accept", "--no-database", "--json")
+
+    startup, misspelled, uncalled = json.loads(output)["declarations"]
+    assert code == 1 and "call `service.erasure()`" in startup["message"]
+    assert misspelled["message"] == "it calls user, which is not a peer of users"
+    assert uncalled["subject"] == "users: erasure"
+
+
 @pytest.mark.sweep
 def test_a_service_that_cannot_be_imported_gets_a_sentence(main: Path, tmp_path: Path) -> None:
     main.write_text("\n1 / 0")

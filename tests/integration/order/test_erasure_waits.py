@@ -34,3 +34,17 @@ async def test_a_customer_cannot_pile_up_waiting_requests(make_database: Databas
         for request in waiting:
             request.cancel()
     assert [request.result().status for request in done] == ["in-progress"]
+
+
+async def test_an_erasure_counts_its_orders_and_checks_open_ones_every_minute(orders: OrderHarness) -> None:
+    await orders.place()
+    await orders.project()
+    with called_by("ada"):
+        started = await erasure.erase("ada", 0)
+    with called_by("nobody"):
+        assert (started.order_count, (await erasure.erase("nobody", 0)).order_count) == (1, 0)
+    await orders.rows("UPDATE erasures SET requested_at = now() - interval '1 day'")
+    call: Any = None
+    with pytest.raises(PendingError, match="open orders") as pending:
+        await erasure.await_open_orders.function(call, ErasureInput(started.erasure_id, "ada"))
+    assert pending.value.retry_after_seconds == 60

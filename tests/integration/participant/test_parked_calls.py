@@ -75,7 +75,7 @@ async def test_a_refused_call_is_parked_and_visible_until_an_operator_retries_it
     assert [row[:2] for row in await visas.running.rows(SELECT_DEAD_LETTERS.text)] == [("external calls", "t1")]
     runtime = visas.running.context.get(ParticipantRuntime)
     assert "outside call for apply parked" in [event.description for event in (await runtime.get_trail("t1")).events]
-    assert (await repair(visas.running, "skip")).status_code == 404
+    assert "is an outside call, which cannot be skipped" in (await repair(visas.running, "skip")).json()["detail"]
 
     assert (await repair(visas.running, "retry")).json()["operator"] == "ada"
     await visas.apply.recover()

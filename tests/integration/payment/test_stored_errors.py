@@ -1,6 +1,7 @@
 """Tests of the payment service against a provider that replays a 500, or refuses a request after one."""
 
 import asyncio
+import json
 
 import httpx
 import pytest
@@ -103,7 +104,8 @@ async def test_an_operator_resolves_a_charge_and_its_refund_follows(
         path, reason = f"/v1/messages/{call['message_id']}/took-effect", {"justification": "a", "evidence": "b"}
         result = {"provider_reference": reference, "account_id": "ada", "amount": body["amount"]}
         assert (await admin.post(path, json=reason | {"result": result})).status_code == 400
-        result["payment_id"] = build_payment().payment_id
+        refusal = (await admin.post(path, json=reason | {"result": {}})).json()["detail"]
+        result = json.loads(refusal[refusal.index("{") : refusal.rindex("}") + 1]) | {"provider_reference": reference}
         assert (await admin.post(path, json=reason | {"result": result})).status_code == 200
         assert (await post(payment, "/v1/transactions/t1/refund")).status_code == 200
     assert await provider_net_amounts(psp) == [0]

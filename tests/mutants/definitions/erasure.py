@@ -34,6 +34,13 @@ MUTANTS = (
         (f"{TESTS}::test_a_timer_that_is_firing_cannot_store_the_data_afterwards",),
     ),
     Mutant(
+        "a mark that is written as a default is accepted, and marks nothing",
+        "libs/dockyard/personal_data.py",
+        "if _get_mark([default]):",
+        "if False:",
+        ("tests/unit/test_personal_data.py::test_a_mark_as_a_default_is_refused",),
+    ),
+    Mutant(
         "an erasure keeps the snapshots",
         ERASER,
         "await connection.execute(DELETE_SNAPSHOTS, subject)",

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bshop/order/v1/erasure.proto\x12\rshop.order.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x01\n\x07\x45rasure\x12\x12\n\nerasure_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12\x0e\n\x06status\x18\x03 \x01(\t\x12\x30\n\x0crequested_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0c\x63ompleted_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0eopen_order_ids\x18\x06 \x03(\t\x12\x14\n\x0cplain_events\x18\x07 \x01(\x05\"&\n\x0e\x45raseMeRequest\x12\x14\n\x0cwait_seconds\x18\x01 \x01(\x05\":\n\x0f\x45raseMeResponse\x12\'\n\x07\x65rasure\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Erasure\"A\n\x14\x45raseCustomerRequest\x12\x13\n\x0b\x63ustomer_id\x18\x01 \x01(\t\x12\x14\n\x0cwait_seconds\x18\x02 \x01(\x05\"@\n\x15\x45raseCustomerResponse\x12\'\n\x07\x65rasure\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Erasure\"\'\n\x11GetErasureRequest\x12\x12\n\nerasure_id\x18\x01 \x01(\t\"=\n\x12GetErasureResponse\x12\'\n\x07\x65rasure\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Erasure2\x89\x02\n\x0e\x45rasureService\x12H\n\x07\x45raseMe\x12\x1d.shop.order.v1.EraseMeRequest\x1a\x1e.shop.order.v1.EraseMeResponse\x12Z\n\rEraseCustomer\x12#.shop.order.v1.EraseCustomerRequest\x1a$.shop.order.v1.EraseCustomerResponse\x12Q\n\nGetErasure\x12 .shop.order.v1.GetErasureRequest\x1a!.shop.order.v1.GetErasureResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bshop/order/v1/erasure.proto\x12\rshop.order.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe9\x01\n\x07\x45rasure\x12\x12\n\nerasure_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12\x0e\n\x06status\x18\x03 \x01(\t\x12\x30\n\x0crequested_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0c\x63ompleted_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0eopen_order_ids\x18\x06 \x03(\t\x12\x14\n\x0cplain_events\x18\x07 \x01(\x05\x12\x13\n\x0border_count\x18\x08 \x01(\x05\"&\n\x0e\x45raseMeRequest\x12\x14\n\x0cwait_seconds\x18\x01 \x01(\x05\":\n\x0f\x45raseMeResponse\x12\'\n\x07\x65rasure\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Erasure\"A\n\x14\x45raseCustomerRequest\x12\x13\n\x0b\x63ustomer_id\x18\x01 \x01(\t\x12\x14\n\x0cwait_seconds\x18\x02 \x01(\x05\"@\n\x15\x45raseCustomerResponse\x12\'\n\x07\x65rasure\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Erasure\"\'\n\x11GetErasureRequest\x12\x12\n\nerasure_id\x18\x01 \x01(\t\"=\n\x12GetErasureResponse\x12\'\n\x07\x65rasure\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Erasure2\x89\x02\n\x0e\x45rasureService\x12H\n\x07\x45raseMe\x12\x1d.shop.order.v1.EraseMeRequest\x1a\x1e.shop.order.v1.EraseMeResponse\x12Z\n\rEraseCustomer\x12#.shop.order.v1.EraseCustomerRequest\x1a$.shop.order.v1.EraseCustomerResponse\x12Q\n\nGetErasure\x12 .shop.order.v1.GetErasureRequest\x1a!.shop.order.v1.GetErasureResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,19 +33,19 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.order.v1.erasure_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ERASURE']._serialized_start=80
-  _globals['_ERASURE']._serialized_end=292
-  _globals['_ERASEMEREQUEST']._serialized_start=294
-  _globals['_ERASEMEREQUEST']._serialized_end=332
-  _globals['_ERASEMERESPONSE']._serialized_start=334
-  _globals['_ERASEMERESPONSE']._serialized_end=392
-  _globals['_ERASECUSTOMERREQUEST']._serialized_start=394
-  _globals['_ERASECUSTOMERREQUEST']._serialized_end=459
-  _globals['_ERASECUSTOMERRESPONSE']._serialized_start=461
-  _globals['_ERASECUSTOMERRESPONSE']._serialized_end=525
-  _globals['_GETERASUREREQUEST']._serialized_start=527
-  _globals['_GETERASUREREQUEST']._serialized_end=566
-  _globals['_GETERASURERESPONSE']._serialized_start=568
-  _globals['_GETERASURERESPONSE']._serialized_end=629
-  _globals['_ERASURESERVICE']._serialized_start=632
-  _globals['_ERASURESERVICE']._serialized_end=897
+  _globals['_ERASURE']._serialized_end=313
+  _globals['_ERASEMEREQUEST']._serialized_start=315
+  _globals['_ERASEMEREQUEST']._serialized_end=353
+  _globals['_ERASEMERESPONSE']._serialized_start=355
+  _globals['_ERASEMERESPONSE']._serialized_end=413
+  _globals['_ERASECUSTOMERREQUEST']._serialized_start=415
+  _globals['_ERASECUSTOMERREQUEST']._serialized_end=480
+  _globals['_ERASECUSTOMERRESPONSE']._serialized_start=482
+  _globals['_ERASECUSTOMERRESPONSE']._serialized_end=546
+  _globals['_GETERASUREREQUEST']._serialized_start=548
+  _globals['_GETERASUREREQUEST']._serialized_end=587
+  _globals['_GETERASURERESPONSE']._serialized_start=589
+  _globals['_GETERASURERESPONSE']._serialized_end=650
+  _globals['_ERASURESERVICE']._serialized_start=653
+  _globals['_ERASURESERVICE']._serialized_end=918
 # @@protoc_insertion_point(module_scope)

@@ -30,12 +30,15 @@ class Erasure(_message.Message):
     COMPLETED_AT_FIELD_NUMBER: _builtins.int
     OPEN_ORDER_IDS_FIELD_NUMBER: _builtins.int
     PLAIN_EVENTS_FIELD_NUMBER: _builtins.int
+    ORDER_COUNT_FIELD_NUMBER: _builtins.int
     erasure_id: _builtins.str
     customer_id: _builtins.str
     status: _builtins.str
     """"in-progress", "completed", or "failed" if an operator has closed it."""
     plain_events: _builtins.int
     """The number of events from before erasure was supported, whose addresses are hidden but still stored."""
+    order_count: _builtins.int
+    """The number of orders that it covers. 0 may mean a mistyped customer id."""
     @_builtins.property
     def requested_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -54,10 +57,11 @@ class Erasure(_message.Message):
         completed_at: _timestamp_pb2.Timestamp | None = ...,
         open_order_ids: _abc.Iterable[_builtins.str] | None = ...,
         plain_events: _builtins.int = ...,
+        order_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "requested_at", b"requested_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "customer_id", b"customer_id", "erasure_id", b"erasure_id", "open_order_ids", b"open_order_ids", "plain_events", b"plain_events", "requested_at", b"requested_at", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "customer_id", b"customer_id", "erasure_id", b"erasure_id", "open_order_ids", b"open_order_ids", "order_count", b"order_count", "plain_events", b"plain_events", "requested_at", b"requested_at", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
