@@ -84,7 +84,7 @@ async def _execute(node: Any, command: str) -> Any:
 
     first, second, *arguments = command.split()
     try:
-        return await node.execute_command(f"{first} {second}", *arguments)  # type: ignore[no-untyped-call]
+        return await node.execute_command(f"{first} {second}", *arguments)
     except exceptions.ResponseError as error:
         raise HostEnvironmentError(f"Redis refused {first} {second}: {error}") from None
     except (exceptions.RedisError, OSError):
