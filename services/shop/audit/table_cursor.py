@@ -22,7 +22,7 @@ class TableQuery:
         field: The field of `AuditRecords` that receives the records.
         record_factory: Builds a record from the columns of a row.
         key_column: The column with the transaction id, by which the rows are sorted and split into chunks. It must sort
-            bytewise and have the same name in the record. If empty, all rows are read at once.
+            bytewise. If empty, all rows are read at once.
     """
 
     service: str
@@ -35,8 +35,8 @@ class TableQuery:
     def ordered_query(self) -> str:
         return f"{self.query} ORDER BY {self.key_column}" if self.key_column else self.query
 
-    def get_key(self, record: Any) -> str:
-        return getattr(record, self.key_column) if self.key_column else ""
+    def get_key(self, row: Any) -> str:
+        return row[self.key_column] if self.key_column else ""
 
 
 class TableCursor:
@@ -64,7 +64,7 @@ class TableCursor:
         self._cursor = self._cursor or await connection.cursor(self.table.ordered_query)
         while not self._is_exhausted and (len(self._buffer) < PAGE_SIZE or self._first_key == self.last_key):
             page = await self._cursor.fetch(PAGE_SIZE)
-            self._buffer += [self.table.record_factory(*row) for row in page]
+            self._buffer += page
             self._is_exhausted = len(page) < PAGE_SIZE
 
     @property
@@ -72,7 +72,7 @@ class TableCursor:
         return self.table.get_key(self._buffer[0])
 
     def pop_before(self, key: str | None) -> list[Any]:
-        """Remove and return the buffered rows whose transaction id sorts before `key`, or all rows for None."""
+        """Remove the buffered rows whose transaction id sorts before `key`, or all for None, and return their records."""
         count = len(self._buffer) if key is None else bisect_left(self._buffer, key, key=self.table.get_key)
-        records, self._buffer = self._buffer[:count], self._buffer[count:]
-        return records
+        rows, self._buffer = self._buffer[:count], self._buffer[count:]
+        return [self.table.record_factory(*row) for row in rows]

@@ -416,6 +416,11 @@ EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
         """,
     ),
 }
+ENDED_CHOREOGRAPHY_SQL = """
+    INSERT INTO tracked_choreographies
+           (transaction_id, kind, traceparent, status, outcome, started_at, last_progress_at, deadline_at)
+    VALUES ('ord_115', 'choreographed', '', 'ended', 'completed', now(), now(), now())
+"""
 CORRUPTION_SQL: Mapping[str, str] = {
     "order": "DELETE FROM order_view WHERE order_id = 'ord_117'",
     "inventory": "UPDATE deductions SET status = 'restocked' WHERE transaction_id = 'ord_128'",
@@ -432,6 +437,7 @@ async def test_audit_result_does_not_depend_on_the_page_size(
     monkeypatch.setattr(table_cursor, "PAGE_SIZE", page_size)
     for name, statements in EXTRA_ORDERS_SQL.items():
         await execute(databases[name], *statements)
+    await execute(databases["order"], ENDED_CHOREOGRAPHY_SQL)
     clean = await scan(databases)
     assert (clean.collect_violations(), clean.in_flight, clean.counts["orders"], clean.counts["payments"]) == (
         [],
