@@ -72,7 +72,7 @@ class TableCursor:
         return self.table.get_key(self._buffer[0])
 
     def pop_before(self, key: str | None) -> list[Any]:
-        """Remove the buffered rows whose transaction id sorts before `key`, or all for None, and return their records."""
+        """Remove the rows whose transaction id sorts before `key`, or all for None, and return their records."""
         count = len(self._buffer) if key is None else bisect_left(self._buffer, key, key=self.table.get_key)
         rows, self._buffer = self._buffer[:count], self._buffer[count:]
         return [self.table.record_factory(*row) for row in rows]
