@@ -11,6 +11,7 @@ import grpc
 import httpx
 
 from dockyard import Action, DockyardError, Service, ServiceContext
+from dockyard.db.table_names import qualify
 from dockyard.execution.barrier import Operation
 from dockyard.grpc.client import create_channel
 from dockyard.participant.action_command import ActionCommand
@@ -123,7 +124,7 @@ async def rows(url: str, query: str, *values: Any) -> list[tuple[Any, ...]]:
     """Run a statement on a new connection to the database at `url`, and return its rows."""
     connection = await asyncpg.connect(url)
     try:
-        return [tuple(row) for row in await connection.fetch(query, *values)]
+        return [tuple(row) for row in await connection.fetch(qualify(query, ""), *values)]
     finally:
         await connection.close()
 

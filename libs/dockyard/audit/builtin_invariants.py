@@ -15,32 +15,33 @@ UNRESOLVED_SECONDS_MAX = 60
 # By then, a timer has fired or become a dead letter, even if it has waited for a rollout.
 TIMER_OVERDUE_SECONDS_MAX = 900
 
-COUNT_SAGAS = text("SELECT count(*) FROM sagas")
+COUNT_SAGAS = text("SELECT count(*) FROM dockyard.sagas")
 # A waiting saga is settled until it should have woken up.
 SELECT_UNFINISHED_SAGAS = text(
     """
     SELECT saga_id, status, parked_reason, should_resume,
            extract(epoch FROM now() - CASE status WHEN 'waiting' THEN wake_at ELSE greatest(updated_at, log.at) END)
            AS idle_seconds
-      FROM sagas, LATERAL (SELECT max(at) AS at FROM saga_log WHERE saga_log.saga_id = sagas.saga_id) AS log
+      FROM dockyard.sagas,
+           LATERAL (SELECT max(at) AS at FROM dockyard.saga_log WHERE saga_log.saga_id = sagas.saga_id) AS log
      WHERE status <> 'ended' AND (status <> 'waiting' OR wake_at <= now())
     """
 )
-SELECT_WAITING_SAGAS = text("SELECT saga_id FROM sagas WHERE saga_id = ANY(:ids) AND status = 'waiting'")
+SELECT_WAITING_SAGAS = text("SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:ids) AND status = 'waiting'")
 SELECT_UNSETTLED_CHOREOGRAPHIES = text(
     """
     SELECT transaction_id, status, parked_reason, extract(epoch FROM now() - deadline_at) AS overdue_seconds
-      FROM tracked_choreographies WHERE status <> 'ended' AND (status <> 'waiting' OR deadline_at <= now())
+      FROM dockyard.tracked_choreographies WHERE status <> 'ended' AND (status <> 'waiting' OR deadline_at <= now())
     """
 )
 SELECT_HOLDS = text(
     """
     SELECT transaction_id, step, extract(epoch FROM now() - expires_at) AS overdue_seconds
-      FROM holds WHERE mode = 'reserve'
+      FROM dockyard.holds WHERE mode = 'reserve'
     """
 )
-COUNT_EXTERNAL_CALLS = text(f"SELECT count(*) FROM external_calls WHERE {IS_ACTIVE}")  # noqa: S608
-COUNT_WAKES = text("SELECT count(*) FROM coordinator_wakes")
+COUNT_EXTERNAL_CALLS = text(f"SELECT count(*) FROM dockyard.external_calls WHERE {IS_ACTIVE}")  # noqa: S608
+COUNT_WAKES = text("SELECT count(*) FROM dockyard.coordinator_wakes")
 SELECT_PREPARED = text(
     """
     SELECT gid, extract(epoch FROM now() - prepared) AS age_seconds
@@ -50,31 +51,35 @@ SELECT_PREPARED = text(
 # A message behind a dead letter is not in flight, because it waits for an operator.
 COUNT_WAITING_MESSAGES = text(
     """
-    SELECT (SELECT count(*) FROM outbox WHERE number IS NULL)
-         + (SELECT count(*) FROM deferred_messages WHERE (consumer_group, subject) NOT IN (
-                SELECT consumer_group, subject FROM deferred_messages WHERE parked))
+    SELECT (SELECT count(*) FROM dockyard.outbox WHERE number IS NULL)
+         + (SELECT count(*) FROM dockyard.deferred_messages WHERE (consumer_group, subject) NOT IN (
+                SELECT consumer_group, subject FROM dockyard.deferred_messages WHERE parked))
     """
 )
 SELECT_DUE_TIMERS = text(
     """
     SELECT command, key, extract(epoch FROM now() - due_at) AS overdue_seconds
-      FROM durable_timers WHERE due_at <= now() AND NOT parked
+      FROM dockyard.durable_timers WHERE due_at <= now() AND NOT parked
     """
 )
-SELECT_PUBLISHED = text("SELECT stream, last_number FROM outbox_streams")
-SELECT_CONSUMED = text("SELECT stream, number FROM inbox")
-COUNT_LAGGING_PROJECTIONS = text("SELECT count(*) FROM projections WHERE sequence < (SELECT max(sequence) FROM events)")
-SELECT_QUARANTINED = text("SELECT projection, stream_id, reason FROM quarantined_streams")
+SELECT_PUBLISHED = text("SELECT stream, last_number FROM dockyard.outbox_streams")
+SELECT_CONSUMED = text("SELECT stream, number FROM dockyard.inbox")
+COUNT_LAGGING_PROJECTIONS = text(
+    "SELECT count(*) FROM dockyard.projections WHERE sequence < (SELECT max(sequence) FROM dockyard.events)"
+)
+SELECT_QUARANTINED = text("SELECT projection, stream_id, reason FROM dockyard.quarantined_streams")
 SELECT_DEAD_LETTERS = text(
     """
     SELECT consumer_group, subject, count(*) AS blocked, (array_agg(error ORDER BY message_id))[1] AS error
-      FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
-    UNION ALL SELECT 'timers', key, 1, command || ': ' || error FROM durable_timers WHERE parked
-    UNION ALL SELECT 'external calls', transaction_id, 1, step || ': ' || error FROM external_calls WHERE parked
+      FROM dockyard.deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
+    UNION ALL SELECT 'timers', key, 1, command || ': ' || error FROM dockyard.durable_timers WHERE parked
+    UNION ALL SELECT 'external calls', transaction_id, 1, step || ': ' || error
+                FROM dockyard.external_calls WHERE parked
     """
 )
 SELECT_FORCED_ACTIONS = text(
-    "SELECT transaction_id, action_type, operator, justification FROM operator_actions WHERE forced AND NOT rejected"
+    "SELECT transaction_id, action_type, operator, justification FROM dockyard.operator_actions"
+    " WHERE forced AND NOT rejected"
 )
 
 

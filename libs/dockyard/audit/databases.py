@@ -2,12 +2,14 @@
 
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Any
 
-from sqlalchemy import NullPool
+from sqlalchemy import NullPool, event
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from dockyard.db import postgres
+from dockyard.db.table_names import qualify
 from dockyard.errors import UnavailableError
 
 
@@ -64,4 +66,9 @@ async def _open_session(service: str, url: str) -> AsyncIterator[AsyncSession]:
         except (DBAPIError, *postgres.CONNECT_ERRORS) as error:
             reason = postgres.describe_connect_error(getattr(error, "orig", error))
             raise UnavailableError(f"cannot read the {service} database ({reason}): run `dockyard status`") from error
+
+        @event.listens_for(engine.sync_engine, "before_cursor_execute", retval=True)
+        def name_tables(_connection: object, _cursor: object, sql: str, values: Any, *_: object) -> tuple[str, Any]:
+            return qualify(sql, ""), values
+
         yield session

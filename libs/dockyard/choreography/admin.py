@@ -31,9 +31,9 @@ IDLE_TIME_MIN = timedelta(seconds=60)
 
 # The first branch uses a partial index. The second scans the primary key, and only if it can match.
 _SELECT_PAGE = """
-    (SELECT * FROM tracked_choreographies WHERE status <> 'ended' AND status = ANY(:statuses) AND {page})
+    (SELECT * FROM dockyard.tracked_choreographies WHERE status <> 'ended' AND status = ANY(:statuses) AND {page})
     UNION ALL
-    (SELECT * FROM tracked_choreographies
+    (SELECT * FROM dockyard.tracked_choreographies
       WHERE :states && ARRAY['completed', 'rejected'] AND outcome = ANY(:states) AND {page})
 """
 # By the value of `newest_first`.
@@ -46,16 +46,16 @@ SELECT_PAGE = {
         (True, "transaction_id < :after ORDER BY transaction_id DESC"),
     )
 }
-SELECT_ONE = text("SELECT * FROM tracked_choreographies WHERE transaction_id = :id")
+SELECT_ONE = text("SELECT * FROM dockyard.tracked_choreographies WHERE transaction_id = :id")
 SELECT_RETAINED = text(
     """
-    SELECT transaction_id FROM tracked_choreographies
+    SELECT transaction_id FROM dockyard.tracked_choreographies
      WHERE transaction_id = ANY(:ids)
        AND (status <> 'ended' OR last_progress_at > now() - make_interval(secs => :seconds))
     """
 ).bindparams(*text_arrays("ids"))
 SELECT_EVENTS = text(
-    "SELECT at, event, detail FROM choreography_events WHERE transaction_id = :id ORDER BY number LIMIT 200"
+    "SELECT at, event, detail FROM dockyard.choreography_events WHERE transaction_id = :id ORDER BY number LIMIT 200"
 )
 
 

@@ -16,7 +16,7 @@ from dockyard.execution.barrier import BarrierKey, Operation
 # One row per command: a duplicate that arrives before the outcome adds no second event.
 INSERT_EVENTS = text(
     """
-    INSERT INTO deferred_events (transaction_id, step, operation, cause, data, traceparent)
+    INSERT INTO dockyard.deferred_events (transaction_id, step, operation, cause, data, traceparent)
     SELECT * FROM unnest(:transaction_ids, :steps, :operations, :causes, :data, :traceparents)
                AS new (transaction_id, step, operation)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
@@ -25,7 +25,7 @@ INSERT_EVENTS = text(
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations", "causes", "traceparents"), *bytea_arrays("data"))
 DELETE_EVENTS = text(
     """
-    DELETE FROM deferred_events
+    DELETE FROM dockyard.deferred_events
      USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
      WHERE (deferred_events.transaction_id, deferred_events.step, deferred_events.operation)
          = (ended.transaction_id, ended.step, ended.operation)
@@ -34,7 +34,7 @@ DELETE_EVENTS = text(
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 SELECT_EVENT = text(
-    "SELECT cause, data, traceparent FROM deferred_events"
+    "SELECT cause, data, traceparent FROM dockyard.deferred_events"
     " WHERE (transaction_id, step, operation) = (:transaction_id, :step, :operation)"
 )
 

@@ -15,7 +15,8 @@ _SECONDS, _UNDO_SECONDS = bindparam("seconds", type_=Double), bindparam("undo_se
 
 START = text(
     """
-    INSERT INTO tracked_choreographies (transaction_id, kind, traceparent, started_at, last_progress_at, deadline_at)
+    INSERT INTO dockyard.tracked_choreographies
+           (transaction_id, kind, traceparent, started_at, last_progress_at, deadline_at)
     SELECT id, :kind, traceparent, started_at, statement_timestamp(),
            statement_timestamp() + make_interval(secs => :seconds)
       FROM unnest(:ids, :traceparents, :times) AS new (id, traceparent, started_at)
@@ -26,7 +27,7 @@ START = text(
 
 LOCK = text(
     """
-    SELECT *, deadline_at <= statement_timestamp() AS is_overdue FROM tracked_choreographies
+    SELECT *, deadline_at <= statement_timestamp() AS is_overdue FROM dockyard.tracked_choreographies
      WHERE transaction_id = :id AND kind = :kind FOR UPDATE
     """
 )
@@ -39,14 +40,14 @@ RECORD = text(
         SELECT transaction_id, traceparent, event, detail, status AS old_status,
                CASE WHEN status = 'ended' OR (status = 'waiting' AND event <> ALL(wait_ended_by)) THEN status
                     WHEN failure_code <> '' THEN 'aborted' ELSE 'running' END AS status
-          FROM tracked_choreographies
+          FROM dockyard.tracked_choreographies
           JOIN unnest(:ids, :events, :details) AS new (transaction_id, event, detail) USING (transaction_id)
          WHERE kind = :kind ORDER BY transaction_id FOR UPDATE OF tracked_choreographies
     ), logged AS (
-        INSERT INTO choreography_events (transaction_id, at, event, detail)
+        INSERT INTO dockyard.choreography_events (transaction_id, at, event, detail)
         SELECT transaction_id, statement_timestamp(), event, detail FROM locked
     ), progressed AS (
-        UPDATE tracked_choreographies AS tracked
+        UPDATE dockyard.tracked_choreographies AS tracked
            SET status = locked.status, parked_reason = '', last_event = event, last_progress_at = statement_timestamp(),
                deadline_at = statement_timestamp()
                    + make_interval(secs => CASE locked.status WHEN 'running' THEN :seconds ELSE :undo_seconds END)
@@ -61,18 +62,18 @@ RECORD = text(
 # The event that ends a wait may have arrived before the one that begins it.
 WAIT = text(
     """
-    UPDATE tracked_choreographies
+    UPDATE dockyard.tracked_choreographies
        SET status = 'waiting', waits_for = :waits_for, wait_ended_by = :ended_by, deadline_at = :deadline_at,
            last_progress_at = statement_timestamp()
      WHERE transaction_id = :id AND kind = :kind AND status IN ('running', 'waiting')
-       AND NOT EXISTS (SELECT FROM choreography_events WHERE transaction_id = :id AND event = ANY(:ended_by))
+       AND NOT EXISTS (SELECT FROM dockyard.choreography_events WHERE transaction_id = :id AND event = ANY(:ended_by))
     RETURNING transaction_id, traceparent, deadline_at
     """
 ).bindparams(*text_arrays("ended_by"))
 
 ABORT = text(
     """
-    UPDATE tracked_choreographies
+    UPDATE dockyard.tracked_choreographies
        SET status = 'aborted', parked_reason = '', last_event = :event, last_progress_at = statement_timestamp(),
            failure_code = coalesce(nullif(failure_code, ''), :code),
            aborted_at = coalesce(aborted_at, statement_timestamp()),
@@ -85,9 +86,9 @@ ABORT = text(
 PARK = text(
     """
     WITH logged AS (
-        INSERT INTO choreography_events (transaction_id, at, event, detail)
+        INSERT INTO dockyard.choreography_events (transaction_id, at, event, detail)
         VALUES (:id, statement_timestamp(), 'Parked', :reason))
-    UPDATE tracked_choreographies
+    UPDATE dockyard.tracked_choreographies
        SET status = 'parked', parked_reason = :reason, last_progress_at = statement_timestamp()
      WHERE transaction_id = :id
     """
@@ -95,7 +96,7 @@ PARK = text(
 
 END = text(
     """
-    UPDATE tracked_choreographies
+    UPDATE dockyard.tracked_choreographies
        SET status = 'ended', parked_reason = '', last_progress_at = statement_timestamp(), failure_code = code,
            outcome = CASE code WHEN '' THEN 'completed' ELSE 'rejected' END
       FROM unnest(:ids, :codes) AS ended (id, code)
@@ -107,20 +108,20 @@ END = text(
 CHOREOGRAPHY_BACKLOG = text(
     """
     SELECT 'choreographies', coalesce(extract(epoch FROM now() - min(deadline_at)), 0)::float8, count(*),
-           (SELECT count(*) FROM tracked_choreographies WHERE status = 'parked')
-      FROM tracked_choreographies WHERE status IN ('running', 'aborted')
+           (SELECT count(*) FROM dockyard.tracked_choreographies WHERE status = 'parked')
+      FROM dockyard.tracked_choreographies WHERE status IN ('running', 'aborted')
     """
 )
 PURGE = text(
     """
     WITH old AS (
-        SELECT transaction_id FROM tracked_choreographies
+        SELECT transaction_id FROM dockyard.tracked_choreographies
          WHERE status = 'ended' AND last_progress_at < now() - make_interval(secs => :seconds)
          ORDER BY last_progress_at LIMIT :limit FOR UPDATE SKIP LOCKED
     ), deleted_events AS (
-        DELETE FROM choreography_events WHERE transaction_id = ANY(ARRAY(TABLE old))
+        DELETE FROM dockyard.choreography_events WHERE transaction_id = ANY(ARRAY(TABLE old))
     )
-    DELETE FROM tracked_choreographies WHERE transaction_id = ANY(ARRAY(TABLE old))
+    DELETE FROM dockyard.tracked_choreographies WHERE transaction_id = ANY(ARRAY(TABLE old))
     """
 )
 

@@ -39,7 +39,9 @@ HookT = TypeVar("HookT", bound=Hook)
 COMPENSATION_TIMEOUT_FACTOR = 10
 # Lets the participant's last poll, at the end of a wait, win against the abort.
 WAIT_GRACE = timedelta(seconds=5)
-TRACKED = table("tracked_choreographies", column("transaction_id", Text), column("parked_reason", Text))
+TRACKED = table(
+    "tracked_choreographies", column("transaction_id", Text), column("parked_reason", Text), schema="dockyard"
+)
 
 log = get_logger(__name__)
 

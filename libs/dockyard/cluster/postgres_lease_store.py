@@ -14,7 +14,7 @@ from dockyard.db.database import Database
 _TTL_PARAM = bindparam("seconds", type_=Double)
 ACQUIRE = text(
     """
-    INSERT INTO replica_leases (process, expires_at)
+    INSERT INTO dockyard.replica_leases (process, expires_at)
     VALUES (:process, clock_timestamp() + make_interval(secs => :seconds)) RETURNING token
     """
 ).bindparams(_TTL_PARAM)
@@ -24,16 +24,16 @@ ACQUIRE = text(
 RENEW = text(
     """
     WITH renewed AS (
-        UPDATE replica_leases SET expires_at = clock_timestamp() + make_interval(secs => :seconds)
+        UPDATE dockyard.replica_leases SET expires_at = clock_timestamp() + make_interval(secs => :seconds)
          WHERE token = :token AND expires_at > clock_timestamp() RETURNING token),
-    purged AS (DELETE FROM replica_leases WHERE expires_at < clock_timestamp() - interval '1 minute')
-    SELECT token, process FROM replica_leases
+    purged AS (DELETE FROM dockyard.replica_leases WHERE expires_at < clock_timestamp() - interval '1 minute')
+    SELECT token, process FROM dockyard.replica_leases
      WHERE expires_at > clock_timestamp() AND EXISTS (SELECT FROM renewed)
        AND (expires_at < clock_timestamp() + make_interval(secs => :seconds_max) OR token = :token)
      ORDER BY token
     """
 ).bindparams(_TTL_PARAM, bindparam("seconds_max", LEASE_TTL_SECONDS_MAX, type_=Double))
-RELEASE = text("DELETE FROM replica_leases WHERE token = :token")
+RELEASE = text("DELETE FROM dockyard.replica_leases WHERE token = :token")
 
 
 class PostgresLeaseStore:

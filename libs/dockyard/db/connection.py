@@ -15,6 +15,7 @@ from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
 from dockyard.db.session import IS_QUERY, HandlerSession
+from dockyard.db.table_names import qualify
 from dockyard.errors import InDoubtError
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import metrics
@@ -38,7 +39,8 @@ class Connection:
     """A pooled database connection, valid for one `Database.transaction` or `Database.read` block.
 
     Application code uses `session`, an ordinary `AsyncSession`. `execute`, `scalar` and `count` run fixed statements:
-    module-level `text()` constants. In a transaction both see each other's writes and commit together.
+    module-level `text()` constants. In a transaction both see each other's writes and commit together. Both
+    find the framework's tables under names such as `dockyard.events`, in whichever schema they are.
 
     This class sends BEGIN, COMMIT and ROLLBACK itself, so that either kind of statement can be the first, and so that
     it sees the server's response to COMMIT. SQLAlchemy runs in autocommit mode inside that transaction (ADR 64).
@@ -54,6 +56,8 @@ class Connection:
         on_stale: Callable[[], None],
         settings_sql: str,
         idle_seconds_max: float,
+        schema: str,
+        rebuild_schema: str = "",
     ) -> None:
         assert pooled.sync_connection is not None
         self.raw_statement_count = 0
@@ -64,6 +68,7 @@ class Connection:
         self._driver: asyncpg.Connection[Any] = self._dbapi.driver_connection
         self._on_stale = on_stale
         self._settings_sql = settings_sql
+        self._schemas = (schema, rebuild_schema)
         # Whether statements belong to a transaction, whether the server has it open, and whether they are refused.
         self._is_transactional = self._has_begun = self._has_ended = False
         # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
@@ -156,7 +161,7 @@ class Connection:
         """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
         await self._before_fixed_statement()
         with self._using_driver():
-            return await fixed.fetch(self._driver, statement, values)
+            return await fixed.fetch(self._driver, statement, values, self._schemas)
 
     async def scalar(self, statement: TextClause, values: Values = NO_VALUES) -> Any:
         """Run a SQL `text()` constant and return the first value of its first row, or None if there are no rows."""
@@ -167,7 +172,7 @@ class Connection:
         """Run an INSERT, UPDATE or DELETE (a `text()` constant) and return how many rows it changed."""
         await self._before_fixed_statement()
         with self._using_driver():
-            return await fixed.count(self._driver, statement, values)
+            return await fixed.count(self._driver, statement, values, self._schemas)
 
     async def run(self, command: str) -> None:
         """Run SQL that takes no parameters and is not worth preparing, such as DDL."""
@@ -350,12 +355,12 @@ class Connection:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
         if self._transaction is None and not self._has_ended:
             self._transaction = self._sync.execution_options(isolation_level="AUTOCOMMIT").begin()
-            event.listen(self._sync, "before_cursor_execute", self._before_session_statement)
+            event.listen(self._sync, "before_cursor_execute", self._before_session_statement, retval=True)
             event.listen(self._sync, "rollback", self._on_session_rollback)
 
     def _before_session_statement(
-        self, connection: Any, _cursor: object, statement: str, _values: object, context: ExecutionContext, _many: bool
-    ) -> None:
+        self, connection: Any, _cursor: object, statement: str, values: object, context: ExecutionContext, _many: bool
+    ) -> tuple[str, object]:
         """Count a statement that SQLAlchemy is about to send, and make sure that it runs inside the transaction."""
         if self.is_closed:  # SQLAlchemy may have reconnected, and the statement would then run outside it.
             raise ConnectionLostError("the connection was closed")
@@ -367,6 +372,7 @@ class Connection:
         if context.execution_options.get("stream_results") and not self._is_streaming:
             self._is_streaming = True
             connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
+        return qualify(statement, *self._schemas), values
 
     def _on_session_rollback(self, _connection: object) -> None:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""

@@ -36,45 +36,48 @@ STREAMS_PER_PAGE = 200
 log = get_logger(__name__)
 
 # The aggregates that have events with the subject's data, erased or not.
-_STREAMS = "SELECT stream_id, stream_type FROM personal_data JOIN events USING (sequence) WHERE subject = :subject"
-HAS_VALUES = text("SELECT EXISTS (SELECT FROM personal_data WHERE subject = :subject AND value IS NOT NULL)")
+_STREAMS = """
+    SELECT stream_id, stream_type FROM dockyard.personal_data JOIN dockyard.events USING (sequence)
+     WHERE subject = :subject
+"""
+HAS_VALUES = text("SELECT EXISTS (SELECT FROM dockyard.personal_data WHERE subject = :subject AND value IS NOT NULL)")
 # Erases whole aggregates, because a partly erased one may not be readable. The arrays keep the plan linear even if the
 # subject has far more values than the planner expects.
 ERASE_VALUES = text(
     """
     WITH page AS MATERIALIZED (
-        SELECT DISTINCT stream_id, stream_type FROM events WHERE sequence = ANY(ARRAY(
-            SELECT sequence FROM personal_data WHERE subject = :subject AND value IS NOT NULL LIMIT :limit))
+        SELECT DISTINCT stream_id, stream_type FROM dockyard.events WHERE sequence = ANY(ARRAY(
+            SELECT sequence FROM dockyard.personal_data WHERE subject = :subject AND value IS NOT NULL LIMIT :limit))
     ), erased AS (
-        UPDATE personal_data SET value = NULL
+        UPDATE dockyard.personal_data SET value = NULL
          WHERE subject = :subject AND value IS NOT NULL
-           AND sequence = ANY(ARRAY(SELECT sequence FROM events JOIN page USING (stream_id, stream_type)))
+           AND sequence = ANY(ARRAY(SELECT sequence FROM dockyard.events JOIN page USING (stream_id, stream_type)))
     )
     SELECT stream_type, array_agg(stream_id) FROM page GROUP BY stream_type
     """
 )
-DELETE_SNAPSHOTS = text(f"DELETE FROM snapshots WHERE (stream_id, stream_type) IN ({_STREAMS})")  # noqa: S608
+DELETE_SNAPSHOTS = text(f"DELETE FROM dockyard.snapshots WHERE (stream_id, stream_type) IN ({_STREAMS})")  # noqa: S608
 # The error of a projection may quote a value.
 CLEAR_QUARANTINE_REASONS = text(
     f"""
-    UPDATE quarantined_streams SET reason = 'personal data was erased', retry_at = now()
+    UPDATE dockyard.quarantined_streams SET reason = 'personal data was erased', retry_at = now()
      WHERE stream_id IN (SELECT stream_id FROM ({_STREAMS}) AS streams)
     """  # noqa: S608  (a constant)
 )
 COUNT_PLAIN_EVENTS = text(
     """
-    SELECT count(DISTINCT sequence) FROM personal_data JOIN events USING (sequence)
+    SELECT count(DISTINCT sequence) FROM dockyard.personal_data JOIN dockyard.events USING (sequence)
      WHERE subject = :subject AND data #> path <> 'null'
     """
 )
 # Runs after the commit that erased the values. Later attempts keep the time, so they wait for no newer transactions.
 RECORD_ERASURE_TIME = text(
     """
-    UPDATE personal_data SET erased_at = clock_timestamp()
+    UPDATE dockyard.personal_data SET erased_at = clock_timestamp()
      WHERE subject = :subject AND value IS NULL AND erased_at IS NULL
     """
 )
-SELECT_ERASURE_TIME = text("SELECT max(erased_at) FROM personal_data WHERE subject = :subject")
+SELECT_ERASURE_TIME = text("SELECT max(erased_at) FROM dockyard.personal_data WHERE subject = :subject")
 HAS_OLDER_TRANSACTION = text(
     """
     SELECT EXISTS (SELECT FROM pg_stat_activity

@@ -22,22 +22,22 @@ EVENTS_PER_PAGE, SAGAS_PER_PAGE = 1000, 5000
 
 LOCK_PROGRESS = text(
     """
-    INSERT INTO personal_data_searches AS searches (marks, reached) VALUES (:marks, '')
+    INSERT INTO dockyard.personal_data_searches AS searches (marks, reached) VALUES (:marks, '')
     ON CONFLICT (marks) DO UPDATE SET reached = searches.reached RETURNING reached
     """
 )
-SAVE_PROGRESS = text("UPDATE personal_data_searches SET reached = :reached WHERE marks = :marks")
-FORGET_SAGA_PROGRESS = text("DELETE FROM personal_data_searches WHERE marks LIKE 'sagas %'")
+SAVE_PROGRESS = text("UPDATE dockyard.personal_data_searches SET reached = :reached WHERE marks = :marks")
+FORGET_SAGA_PROGRESS = text("DELETE FROM dockyard.personal_data_searches WHERE marks LIKE 'sagas %'")
 SELECT_EVENTS = text(
     """
-    SELECT sequence, stream_type, stream_id, type, schema_version, data::text FROM events
+    SELECT sequence, stream_type, stream_id, type, schema_version, data::text FROM dockyard.events
      WHERE sequence > :after AND sequence <= :last AND stream_type || ' ' || type = ANY(:types)
     """
 ).bindparams(*text_arrays("types"))
 # The value stays in the event, so the row needs only one that is not NULL.
 INSERT_VALUES = text(
     """
-    INSERT INTO personal_data (sequence, subject, path, value)
+    INSERT INTO dockyard.personal_data (sequence, subject, path, value)
     SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path::jsonb)), 'null'
       FROM unnest(:sequences, :subjects, :paths) AS found (sequence, subject, path)
     ON CONFLICT DO NOTHING
@@ -48,15 +48,15 @@ UPDATE_SAGAS = text(
     """
     WITH page AS (
         SELECT saga_id, ARRAY(SELECT jsonb_array_elements_text(marks -> saga)) COLLATE "C" AS fields
-          FROM sagas, CAST(CAST(:fields AS text) AS jsonb) AS marks
+          FROM dockyard.sagas, CAST(CAST(:fields AS text) AS jsonb) AS marks
          WHERE saga_id > :after ORDER BY saga_id LIMIT :limit
     ), updated AS (
-        UPDATE sagas SET sensitive = sensitive || fields,
+        UPDATE dockyard.sagas SET sensitive = sensitive || fields,
                          input = CASE status WHEN 'ended' THEN input - fields ELSE input END
           FROM page WHERE sagas.saga_id = page.saga_id AND NOT sensitive @> fields
         RETURNING sagas.saga_id, status
     ), items AS (
-        UPDATE saga_log SET entry = entry - 'requests'
+        UPDATE dockyard.saga_log SET entry = entry - 'requests'
          WHERE saga_id IN (SELECT saga_id FROM updated WHERE status = 'ended') AND entry->>'type' = 'ItemsDecided'
     )
     SELECT max(saga_id), count(*) FROM page

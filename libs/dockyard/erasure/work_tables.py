@@ -41,16 +41,18 @@ class WorkTable:
 # The text of an error may quote the payload.
 DEFERRED_MESSAGES = WorkTable(
     "SELECT message_id AS id, split_part(stream, ':', 1) || ':' || type AS type, subject AS key, data"
-    " FROM deferred_messages",
-    overwrite="UPDATE deferred_messages SET data = :data, error = 'personal data was erased' WHERE message_id = :id",
+    " FROM dockyard.deferred_messages",
+    overwrite="""
+        UPDATE dockyard.deferred_messages SET data = :data, error = 'personal data was erased' WHERE message_id = :id
+    """,
 )
 # A replica that is firing the timer has read its request. The new id rolls that handler back, as a replacement does.
 TIMERS = WorkTable(
-    "SELECT timer_id AS id, command AS type, key, data FROM durable_timers",
+    "SELECT timer_id AS id, command AS type, key, data FROM dockyard.durable_timers",
     overwrite="""
-        UPDATE durable_timers
+        UPDATE dockyard.durable_timers
            SET data = :data, error = CASE error WHEN '' THEN '' ELSE 'personal data was erased' END, retry_at = NULL,
-               timer_id = CASE WHEN parked THEN timer_id ELSE nextval('deferred_messages_message_id_seq') END
+               timer_id = CASE WHEN parked THEN timer_id ELSE nextval('dockyard.deferred_messages_message_id_seq') END
          WHERE timer_id = :id
     """,
 )
@@ -58,7 +60,7 @@ TIMERS = WorkTable(
 SAGAS = WorkTable(
     """
     SELECT saga_id AS id, saga AS type, split_part(saga_id, '/', 1) AS key, convert_to(input::text, 'UTF8') AS data
-      FROM sagas WHERE status IN ('running', 'compensating') OR status = 'waiting' OR status = 'parked'
+      FROM dockyard.sagas WHERE status IN ('running', 'compensating') OR status = 'waiting' OR status = 'parked'
     """,
     waits_for="the saga {key} to end",
     is_json=True,
@@ -67,20 +69,20 @@ EXTERNAL_CALLS = WorkTable(
     """
     SELECT concat_ws(' ', transaction_id, step, operation) AS id, action AS type, transaction_id AS key,
            argument AS data
-      FROM external_calls
+      FROM dockyard.external_calls
     """,
     waits_for="a call of {key} to an outside system",
 )
 DEFERRED_EVENTS = WorkTable(
     """
     SELECT concat_ws(' ', transaction_id, step, operation) AS id, cause AS type, transaction_id AS key, data
-      FROM deferred_events
+      FROM dockyard.deferred_events
     """,
     waits_for="a call of {key} to an outside system",
 )
 # The relay deletes a row only after it has removed the entry from Redis.
 OUTBOX = WorkTable(
-    "SELECT sequence AS id, topic || ':' || type AS type, subject AS key, data FROM outbox",
+    "SELECT sequence AS id, topic || ':' || type AS type, subject AS key, data FROM dockyard.outbox",
     waits_for="all subscribers to read the messages of {key}",
 )
 

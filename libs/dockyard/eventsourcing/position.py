@@ -27,13 +27,13 @@ START_POSITION = 0
 POSITION_MAX = 2**48 - 1
 
 # The last position allocated by any transaction, committed or not.
-LAST_POSITION_SQL = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
+LAST_POSITION_SQL = "coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0)"
 SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 
 
 # Selects the watermark and the last allocated position. Read the events in a later statement, because this statement's
 # snapshot may be too old to include all events up to the watermark.
-SELECT_WATERMARK = text("SELECT settled, newest FROM settled_events()")
+SELECT_WATERMARK = text("SELECT settled, newest FROM dockyard.settled_events()")
 
 
 def parse_position(value: str) -> int:

@@ -31,8 +31,8 @@ NAME_LENGTH_MAX = 50
 NAME_PATTERN = re.compile(rf"[a-z_][a-z0-9_]{{0,{NAME_LENGTH_MAX - 1}}}")
 CATCH_UP_TIMEOUT_SECONDS = 5.0
 
-CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger))
-QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"))
+CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger), schema="dockyard")
+QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"), schema="dockyard")
 
 
 class Projection:
@@ -118,7 +118,13 @@ class Projection:
         context = self._get_context()
         names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self._tables]
         rebuilder = ProjectionRebuilder(
-            context.settings.database_url, self.name, self._classes, names, self._apply, context.clock
+            context.settings.database_url,
+            context.database.schema,
+            self.name,
+            self._classes,
+            names,
+            self._apply,
+            context.clock,
         )
         return await rebuilder.resume(key)
 

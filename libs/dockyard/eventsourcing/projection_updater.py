@@ -35,15 +35,15 @@ CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED
 
 log = get_logger(__name__)
 
-INSERT_CHECKPOINT = text("INSERT INTO projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING")
+INSERT_CHECKPOINT = text("INSERT INTO dockyard.projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING")
 # Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
 # `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
 STATE_SQL = """
     SELECT name, sequence, count, seconds, is_due
-      FROM projections CROSS JOIN LATERAL (
+      FROM dockyard.projections CROSS JOIN LATERAL (
             SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
                    coalesce(min(retry_at) <= now(), false) AS is_due
-              FROM quarantined_streams WHERE projection = projections.name) AS quarantine
+              FROM dockyard.quarantined_streams WHERE projection = projections.name) AS quarantine
      WHERE name = ANY(:names)
 """
 LOCK_STATE = text(f"{STATE_SQL} FOR UPDATE OF projections").bindparams(*text_arrays("names"))
@@ -53,14 +53,15 @@ SELECT_STATE = text(f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS 
 # Also returns those of the given streams that are quarantined.
 ADVANCE_CHECKPOINT = text(
     """
-    UPDATE projections SET sequence = :sequence WHERE name = :name
-    RETURNING ARRAY(SELECT stream_id FROM quarantined_streams WHERE projection = :name AND stream_id = ANY(:stream_ids))
+    UPDATE dockyard.projections SET sequence = :sequence WHERE name = :name
+    RETURNING ARRAY(SELECT stream_id FROM dockyard.quarantined_streams
+                     WHERE projection = :name AND stream_id = ANY(:stream_ids))
     """
 ).bindparams(*text_arrays("stream_ids"))
 
 QUARANTINE_STREAM = text(
     """
-    INSERT INTO quarantined_streams (projection, stream_id, reason, from_position, retry_at)
+    INSERT INTO dockyard.quarantined_streams (projection, stream_id, reason, from_position, retry_at)
     VALUES (:name, :stream_id, :reason, :from_position, now() + interval '1 second')
     ON CONFLICT (projection, stream_id) DO UPDATE
        SET reason = excluded.reason, attempts = quarantined_streams.attempts + 1,
@@ -69,12 +70,12 @@ QUARANTINE_STREAM = text(
 ).bindparams(bindparam("seconds_max", RETRY_DELAY_SECONDS_MAX, type_=Double))
 SELECT_DUE = text(
     """
-    SELECT stream_id, from_position FROM quarantined_streams WHERE projection = :name AND retry_at <= now()
+    SELECT stream_id, from_position FROM dockyard.quarantined_streams WHERE projection = :name AND retry_at <= now()
      ORDER BY retry_at LIMIT :limit
     """
 )
-MARK_ALL_DUE = text("UPDATE quarantined_streams SET retry_at = now() WHERE projection = :name")
-RELEASE_STREAM = text("DELETE FROM quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
+MARK_ALL_DUE = text("UPDATE dockyard.quarantined_streams SET retry_at = now() WHERE projection = :name")
+RELEASE_STREAM = text("DELETE FROM dockyard.quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
 
 # Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
 ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]

@@ -1,8 +1,8 @@
 """Online rebuild of a CQRS read model: events are replayed into new tables that then replace the live ones.
 
 The rebuild uses a separate schema with empty copies of the tables and its own checkpoint. That schema comes first in
-the connection's search path, so the ordinary projection handler fills the copies and still finds the event store. Where
-the handler's session names a live table with its schema, the name is replaced with that of the copy.
+the connection's search path, so the ordinary projection handler fills the copies and still finds its other tables.
+Where the handler's session names a live table with its schema, the name is replaced with that of the copy.
 
 1.  Create the schema.
 2.  Apply events in batches until the copies have reached the watermark.
@@ -15,7 +15,7 @@ ADR 27.
 
 import re
 from collections.abc import AsyncIterator, Collection, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
@@ -32,6 +32,7 @@ from sqlalchemy import Double, TextClause, bindparam, event, text
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
+from dockyard.db.table_names import REBUILD_TABLES, qualify
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
 from dockyard.eventsourcing.store import StoredEvent
@@ -69,20 +70,19 @@ COUNT_TABLE_USES = text(
      WHERE relid = ANY(CAST(:oids AS oid[]))
     """
 )
-# In the statements that are strings, `{live}` stands for the schema of the framework's tables.
+# In the statements that are strings, `{schema}` stands for the schema of the live checkpoint and quarantine.
+# With `dockyard` in its place, they are the rebuild's own copies.
 # Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
 LOCK_LIVE_CHECKPOINT = """
-    INSERT INTO {live}.projections AS serving (name, sequence) VALUES (:view, 0)
+    INSERT INTO {schema}.projections AS serving (name, sequence) VALUES (:view, 0)
     ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
 """
 # Changes the schema with the privileges of the tables' owner. The framework's migration `v6` defines the function.
 RUN_STEP = text(
     """
-    SELECT run_rebuild_step(:step, :view, CAST(:tables AS regclass[]), CAST(:bookkeeping AS regclass[]), :run)
+    SELECT dockyard.run_rebuild_step(:step, :view, CAST(:tables AS regclass[]), CAST(:bookkeeping AS regclass[]), :run)
     """
 ).bindparams(*text_arrays("tables", "bookkeeping"))
-# The rebuild has its own checkpoint and quarantine.
-BOOKKEEPING_TABLES = ("projections", "quarantined_streams")
 REBUILD_EXISTS = text("SELECT to_regclass('rebuild_run') IS NOT NULL")
 SELECT_RUN = text(
     """
@@ -96,17 +96,16 @@ SELECT_BUILT_BY = text("SELECT obj_description(to_regclass(:table), 'pg_class')"
 
 # The checkpoint never moves backwards, which preserves read-your-writes consistency.
 COPY_CHECKPOINT = """
-    INSERT INTO {live}.projections AS serving (name, sequence) SELECT name, sequence FROM projections
+    INSERT INTO {schema}.projections AS serving (name, sequence) SELECT name, sequence FROM dockyard.projections
     ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
 """
-DELETE_QUARANTINE = "DELETE FROM {live}.quarantined_streams WHERE projection = :view"
-COPY_QUARANTINE = "INSERT INTO {live}.quarantined_streams SELECT * FROM quarantined_streams"
-# Reads the rebuild's progress, or that of the live read model once the rebuild schema has been dropped.
+DELETE_QUARANTINE = "DELETE FROM {schema}.quarantined_streams WHERE projection = :view"
+COPY_QUARANTINE = "INSERT INTO {schema}.quarantined_streams SELECT * FROM dockyard.quarantined_streams"
 SELECT_PROGRESS = text(
     """
-    SELECT coalesce(max(sequence), 0), coalesce(pg_sequence_last_value('events_sequence_seq'), 0),
-           (SELECT count(*) FROM quarantined_streams WHERE projection = :view)
-      FROM projections WHERE name = :view
+    SELECT coalesce(max(sequence), 0), coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0),
+           (SELECT count(*) FROM dockyard.quarantined_streams WHERE projection = :view)
+      FROM dockyard.projections WHERE name = :view
     """
 )
 
@@ -155,6 +154,7 @@ class ProjectionRebuilder:
     def __init__(
         self,
         url: str,
+        framework_schema: str,
         projection: str,
         stream_types: Collection[str],
         tables: Sequence[str],
@@ -162,6 +162,7 @@ class ProjectionRebuilder:
         clock: Clock,
     ) -> None:
         self._url = url
+        self._framework_schema = framework_schema
         self._schema = SCHEMA_PREFIX + projection
         self._stream_types = stream_types
         self._table_names = tables
@@ -199,18 +200,26 @@ class ProjectionRebuilder:
                 raise ConflictError(
                     f"the database rejected the rebuild: {detail}", code="rebuild-not-allowed"
                 ) from error
-            async with database.read() as connection:
-                return RebuildProgress(
-                    is_done, *(await connection.execute(SELECT_PROGRESS, {"view": self._projection})).one()
-                )
+            return await self._read_progress(database, is_done=is_done)
+
+    async def _read_progress(self, database: Database, *, is_done: bool) -> RebuildProgress:
+        """Read the rebuild's progress, or that of the live read model once the rebuild schema has been dropped."""
+        values = {"view": self._projection}
+        async with database.read() as connection:
+            if not is_done:
+                with suppress(InvalidSchemaNameError, UndefinedTableError):
+                    return RebuildProgress(is_done, *(await connection.execute(SELECT_PROGRESS, values)).one())
+            of_live_tables = text(qualify(SELECT_PROGRESS.text, self._framework_schema))
+            return RebuildProgress(is_done, *(await connection.execute(of_live_tables, values)).one())
 
     async def _locate_tables(self, database: Database) -> None:
         async with database.transaction() as connection:
             await connection.run("SET LOCAL search_path TO DEFAULT")
             checkpoints, *rows = await connection.execute(
-                LOCATE_TABLES, {"tables": ["projections", *self._table_names]}
+                LOCATE_TABLES, {"tables": [qualify("dockyard.projections", self._framework_schema), *self._table_names]}
             )
-        self._live_schema = checkpoints.schema
+        # Always in quotes, so that a schema named dockyard is not replaced with that of the copies.
+        self._live_schema = checkpoints.schema if checkpoints.schema.startswith('"') else f'"{checkpoints.schema}"'
         self._tables = [_LiveTable(row.oid, row.schema, row.name) for row in rows]
         names = [row.name for row in rows]
         if ambiguous := [row.name for row in rows if row.is_shadowing or names.count(row.name) > 1]:
@@ -322,13 +331,15 @@ class ProjectionRebuilder:
 
     async def _run_step(self, connection: Connection, step: str, run_id: str) -> None:
         tables = [table.full_name for table in self._tables]
-        bookkeeping = [f"{self._live_schema}.{name}" for name in BOOKKEEPING_TABLES]
+        bookkeeping = [f"{self._live_schema}.{name}" for name in REBUILD_TABLES]
         values = {"step": step, "view": self._projection, "tables": tables, "bookkeeping": bookkeeping, "run": run_id}
         await connection.execute(RUN_STEP, values)
 
     @asynccontextmanager
     async def _open_database(self) -> AsyncIterator[Database]:
-        database = Database.open(self._url, 1, "dockyard-rebuild", pool="rebuild", first_schema=self._schema)
+        database = Database.open(
+            self._url, 1, "dockyard-rebuild", pool="rebuild", schema=self._framework_schema, rebuild_schema=self._schema
+        )
         try:
             yield database
         finally:
@@ -337,4 +348,4 @@ class ProjectionRebuilder:
 
 @cache
 def _in_schema(statement: str, schema: str) -> TextClause:
-    return text(statement.format(live=schema))
+    return text(statement.format(schema=schema))

@@ -23,16 +23,16 @@ _APPEND = """
     WITH requested AS (
         SELECT * FROM unnest(:stream_ids, :expected, :counts) AS requested (stream_id, expected, count)
     ), opened AS (
-        INSERT INTO event_streams (stream_id, stream_type, version)
+        INSERT INTO dockyard.event_streams (stream_id, stream_type, version)
         SELECT stream_id, :stream_type, count FROM requested WHERE expected = 0 ORDER BY stream_id COLLATE "C"
         ON CONFLICT DO NOTHING
         RETURNING stream_id
     ), locked AS (
-        SELECT stream_id FROM event_streams JOIN requested USING (stream_id)
+        SELECT stream_id FROM dockyard.event_streams JOIN requested USING (stream_id)
          WHERE stream_type = :stream_type AND requested.expected > 0
          ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
     ), moved AS (
-        UPDATE event_streams SET version = event_streams.version + requested.count
+        UPDATE dockyard.event_streams SET version = event_streams.version + requested.count
           FROM requested JOIN locked USING (stream_id)
          WHERE event_streams.stream_id = requested.stream_id AND stream_type = :stream_type
            AND event_streams.version = requested.expected
@@ -40,7 +40,8 @@ _APPEND = """
     ), winners AS (
         SELECT stream_id FROM opened UNION ALL SELECT stream_id FROM moved
     ), added AS (
-        INSERT INTO events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
+        INSERT INTO dockyard.events
+               (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
         SELECT stream_id, :stream_type, version, type, schema_version, data::jsonb, traceparent, recorded_at
           FROM unnest(:event_stream_ids, :versions, :types, :schema_versions, :data, :traceparents, :recorded_at)
                AS event (stream_id, version, type, schema_version, data, traceparent, recorded_at)
@@ -51,7 +52,7 @@ _APPEND = """
     SELECT stream_id, max(sequence) FROM added GROUP BY stream_id
 """
 _INSERT_PERSONAL_DATA = """, personal AS (
-        INSERT INTO personal_data (sequence, subject, path, value)
+        INSERT INTO dockyard.personal_data (sequence, subject, path, value)
         SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path)), value
           FROM jsonb_to_recordset(CAST(:personal AS text)::jsonb)
                AS new (stream_id text, version int, subject text, path jsonb, value jsonb)
@@ -68,19 +69,20 @@ APPEND_WITH_PERSONAL_DATA = text(_APPEND.format(_INSERT_PERSONAL_DATA)).bindpara
 
 # The fields of `StoredEvent`.
 _COLUMNS = """
-    sequence, stream_id, events.version, type, with_personal_data(sequence, data)::text, traceparent, recorded_at,
-    stream_type, schema_version
+    sequence, stream_id, events.version, type, dockyard.with_personal_data(sequence, data)::text, traceparent,
+    recorded_at, stream_type, schema_version
 """
 
 # Selects complete streams, oldest event first.
 LOAD = text(
-    f"SELECT {_COLUMNS} FROM events WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type ORDER BY sequence"  # noqa: S608
+    f"SELECT {_COLUMNS} FROM dockyard.events"  # noqa: S608
+    " WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type ORDER BY sequence"
 ).bindparams(*text_arrays("stream_ids"))
 
 # Selects the events of one stream between two versions, oldest first.
 LOAD_VERSIONS = text(
     f"""
-    SELECT {_COLUMNS} FROM events
+    SELECT {_COLUMNS} FROM dockyard.events
      WHERE stream_id = :stream_id AND stream_type = :stream_type AND version > :after AND version <= :last
      ORDER BY version
     """  # noqa: S608  (constants)
@@ -91,9 +93,9 @@ LOAD_FROM_SNAPSHOTS = text(
     f"""
     SELECT tail.*, CASE WHEN tail.version = snapshots.version THEN snapshots.state::text END
       FROM unnest(:stream_ids) AS wanted (id)
-      LEFT JOIN snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
+      LEFT JOIN dockyard.snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
      CROSS JOIN LATERAL (
-           SELECT {_COLUMNS} FROM events
+           SELECT {_COLUMNS} FROM dockyard.events
             WHERE stream_id = id AND stream_type = :stream_type AND events.version >= coalesce(snapshots.version, 0)
            ) AS tail
      ORDER BY sequence
@@ -101,7 +103,7 @@ LOAD_FROM_SNAPSHOTS = text(
 ).bindparams(*text_arrays("stream_ids"))
 SAVE_SNAPSHOTS = text(
     """
-    INSERT INTO snapshots (stream_id, stream_type, version, schema, state)
+    INSERT INTO dockyard.snapshots (stream_id, stream_type, version, schema, state)
     SELECT stream_id, :stream_type, version, :schema, state::json
       FROM unnest(:stream_ids, :versions, :states) AS new (stream_id, version, state)
     ON CONFLICT (stream_id, stream_type) DO UPDATE
@@ -111,7 +113,8 @@ SAVE_SNAPSHOTS = text(
 
 # Selects the events between two positions, in order. `settled` must be a watermark read by an earlier statement.
 READ_BETWEEN = text(
-    f"SELECT {_COLUMNS} FROM events WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit"  # noqa: S608
+    f"SELECT {_COLUMNS} FROM dockyard.events"  # noqa: S608
+    " WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit"
 )
 
 

@@ -34,16 +34,17 @@ def may_be_purged_sql(transaction_id: str) -> str:
     `transaction_id` is a column or a bind parameter. It is inserted without escaping.
     """
     return f"""EXISTS (
-        SELECT FROM barrier_purge_watermark
+        SELECT FROM dockyard.barrier_purge_watermark
          WHERE CASE WHEN {transaction_id} > after AND {transaction_id} <= upto
-                    THEN NOT barrier_has_exemption({transaction_id}) END)"""
+                    THEN NOT dockyard.barrier_has_exemption({transaction_id}) END)"""
 
 
 # Inserts the rows that do not exist yet, in key order, so that two batches cannot deadlock. An action below the purge
 # watermark is marked as blocked, as if its compensation had arrived first.
 INSERT_CLAIMS = text(
     f"""
-    INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator)
+    INSERT INTO dockyard.barrier
+           (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator)
     SELECT transaction_id, step, operation, fingerprint, result,
            CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END,
            mode, action, coordinator
@@ -64,14 +65,15 @@ SELECT_EXISTING = text(
     f"""
     SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {may_be_purged_sql("transaction_id")},
            mode, action, coordinator
-      FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS requested (transaction_id, step, operation)
+      FROM dockyard.barrier
+      JOIN unnest(:transaction_ids, :steps, :operations) AS requested (transaction_id, step, operation)
            USING (transaction_id, step, operation)
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 STORE_RESULTS = text(
     """
-    UPDATE barrier SET result = given.result
+    UPDATE dockyard.barrier SET result = given.result
       FROM unnest(:transaction_ids, :steps, :operations, :results)
            AS given (transaction_id, step, operation, result)
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
@@ -81,7 +83,8 @@ STORE_RESULTS = text(
 
 DELETE_CLAIMS = text(
     """
-    DELETE FROM barrier USING unnest(:transaction_ids, :steps, :operations) AS claim (transaction_id, step, operation)
+    DELETE FROM dockyard.barrier
+     USING unnest(:transaction_ids, :steps, :operations) AS claim (transaction_id, step, operation)
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
          = (claim.transaction_id, claim.step, claim.operation)
     """

@@ -33,7 +33,7 @@ _TIMER_AS_MESSAGE = """
 # shown as that action, because an operator resolves it by stating the action's outcome.
 _CALL_AS_MESSAGE = """
     call_id AS message_id, 'external calls' AS consumer_group, transaction_id AS subject,
-    step || ' ' || (SELECT coalesce(max(kind), calls.operation) FROM external_calls
+    step || ' ' || (SELECT coalesce(max(kind), calls.operation) FROM dockyard.external_calls
                      WHERE (transaction_id, step) = (calls.transaction_id, calls.step)) AS type,
     '' AS event_id, parked, error, failures, created_at AS deferred_at
 """
@@ -44,16 +44,16 @@ SELECT_PAGE = text(
            CASE WHEN parked THEN 'dead-lettered' ELSE 'deferred' END,
            error, failures, deferred_at, extract(epoch FROM now() - deferred_at)::float8
       FROM (SELECT message_id, consumer_group, subject, type, event_id, parked, error, failures, deferred_at
-              FROM deferred_messages
-            UNION ALL SELECT {_TIMER_AS_MESSAGE} FROM durable_timers WHERE due_at <= now() AND error <> ''
-            UNION ALL SELECT {_CALL_AS_MESSAGE} FROM external_calls AS calls WHERE error <> '') AS failed
+              FROM dockyard.deferred_messages
+            UNION ALL SELECT {_TIMER_AS_MESSAGE} FROM dockyard.durable_timers WHERE due_at <= now() AND error <> ''
+            UNION ALL SELECT {_CALL_AS_MESSAGE} FROM dockyard.external_calls AS calls WHERE error <> '') AS failed
      WHERE message_id > :after AND parked = ANY(:parked) ORDER BY failed.message_id LIMIT :limit
     """  # noqa: S608  (a constant)
 ).bindparams(bindparam("after", type_=BigInteger), bindparam("limit", type_=Integer))
 
 # Only the first message of a subject can be a dead letter. Later messages stay queued behind it, in order.
 _RECORD_ACTION = """
-    INSERT INTO message_actions (action_type, operator, justification, evidence, message, data)
+    INSERT INTO dockyard.message_actions (action_type, operator, justification, evidence, message, data)
     SELECT :action_type, :operator, :justification, :evidence, message - 'data' - 'error', '' FROM acted
     RETURNING action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
               message->>'type', operator, justification, evidence, at
@@ -61,12 +61,13 @@ _RECORD_ACTION = """
 RETRY = text(
     f"""
     WITH done AS (
-        UPDATE deferred_messages SET parked = false, failures = 0 WHERE message_id = :message_id AND parked RETURNING *
+        UPDATE dockyard.deferred_messages SET parked = false, failures = 0
+         WHERE message_id = :message_id AND parked RETURNING *
     ), timer AS (
-        UPDATE durable_timers SET parked = false, failures = 0, due_at = now(), retry_at = NULL
+        UPDATE dockyard.durable_timers SET parked = false, failures = 0, due_at = now(), retry_at = NULL
          WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}
     ), call AS (
-        UPDATE external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES}
+        UPDATE dockyard.external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES}
          WHERE call_id = :message_id AND parked RETURNING {_CALL_AS_MESSAGE}, step, operation
     ), acted (message) AS (
         SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer
@@ -76,15 +77,16 @@ RETRY = text(
 ).bindparams(_ROW_ID, *_AUDIT_PARAMS)
 SKIP = text(
     f"""
-    WITH done AS (DELETE FROM deferred_messages WHERE message_id = :message_id AND parked RETURNING *),
-         timer AS (DELETE FROM durable_timers WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}),
+    WITH done AS (DELETE FROM dockyard.deferred_messages WHERE message_id = :message_id AND parked RETURNING *),
+         timer AS (DELETE FROM dockyard.durable_timers WHERE timer_id = :message_id AND parked
+                   RETURNING {_TIMER_AS_MESSAGE}),
          acted (message) AS (SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer)
     {_RECORD_ACTION}
     """  # noqa: S608  (a constant)
 ).bindparams(_ROW_ID, *_AUDIT_PARAMS)
 RECORD_CALL_ACTION = text(
     f"""
-    WITH call AS (SELECT {_CALL_AS_MESSAGE}, step, operation FROM external_calls AS calls
+    WITH call AS (SELECT {_CALL_AS_MESSAGE}, step, operation FROM dockyard.external_calls AS calls
                    WHERE call_id = :message_id AND error <> ''),
          acted (message) AS (SELECT to_jsonb(call) FROM call)
     {_RECORD_ACTION}
@@ -94,12 +96,12 @@ SELECT_ACTIONS = text(
     """
     SELECT action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
            message->>'type', operator, justification, evidence, at
-      FROM message_actions WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
+      FROM dockyard.message_actions WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
     """
 ).bindparams(bindparam("before", type_=BigInteger), bindparam("limit", type_=Integer))
-SELECT_FAILING_CALL = text("SELECT 1 FROM external_calls WHERE call_id = :message_id AND error <> ''").bindparams(
-    _ROW_ID
-)
+SELECT_FAILING_CALL = text(
+    "SELECT 1 FROM dockyard.external_calls WHERE call_id = :message_id AND error <> ''"
+).bindparams(_ROW_ID)
 ID_MAX = 2**63 - 1
 
 

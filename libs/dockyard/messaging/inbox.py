@@ -16,13 +16,13 @@ _GROUP = bindparam("consumer_group", type_=Text)
 
 INSERT_MISSING_OFFSETS = text(
     """
-    INSERT INTO inbox (consumer_group, stream)
+    INSERT INTO dockyard.inbox (consumer_group, stream)
     SELECT :consumer_group, stream FROM unnest(:streams) AS new (stream) ORDER BY stream COLLATE "C"
     ON CONFLICT DO NOTHING
     """
 ).bindparams(_GROUP, *text_arrays("streams"))
 SELECT_OFFSETS = text(
-    "SELECT stream, number FROM inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)"
+    "SELECT stream, number FROM dockyard.inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)"
 ).bindparams(_GROUP, *text_arrays("streams"))
 
 # Advances each stream's offset only if it has the expected value. It differs if another replica has consumed the
@@ -33,9 +33,9 @@ SELECT_OFFSETS = text(
 CLAIM = text(
     """
     WITH locked AS (
-        SELECT stream FROM inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)
+        SELECT stream FROM dockyard.inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)
          ORDER BY stream FOR UPDATE)
-    UPDATE inbox SET number = read.upto
+    UPDATE dockyard.inbox SET number = read.upto
       FROM unnest(:streams, :expected, :uptos) AS read (stream, expected, upto) JOIN locked USING (stream)
      WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number = read.expected
     RETURNING inbox.stream, set_config('lock_timeout', :lock_timeout_ms, true)
@@ -45,7 +45,8 @@ CLAIM = text(
 )
 
 SKIP = text(
-    "UPDATE inbox SET number = :upto WHERE consumer_group = :consumer_group AND stream = :stream AND number = :after"
+    "UPDATE dockyard.inbox SET number = :upto"
+    " WHERE consumer_group = :consumer_group AND stream = :stream AND number = :after"
 )
 
 

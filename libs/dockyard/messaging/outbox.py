@@ -16,7 +16,7 @@ from dockyard.messaging.stream_partitioning import stream_for
 # Inserts the events in the given order, which is the order in which they are published.
 INSERT_EVENTS = text(
     """
-    INSERT INTO outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
+    INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
     SELECT stream, event_id, topic, type, source, subject, time, traceparent, data
       FROM unnest(:streams, :event_ids, :topics, :types, :sources, :subjects, :times, :traceparents, :data)
            WITH ORDINALITY AS new (stream, event_id, topic, type, source, subject, time, traceparent, data, place)

@@ -56,7 +56,8 @@ log = get_logger(__name__)
 
 INSERT_MISSING_STREAMS = text(
     """
-    INSERT INTO outbox_streams (stream) SELECT stream FROM unnest(:streams) AS new (stream) ORDER BY stream COLLATE "C"
+    INSERT INTO dockyard.outbox_streams (stream)
+    SELECT stream FROM unnest(:streams) AS new (stream) ORDER BY stream COLLATE "C"
     ON CONFLICT DO NOTHING
     """
 ).bindparams(*text_arrays("streams"))
@@ -65,20 +66,20 @@ INSERT_MISSING_STREAMS = text(
 SELECT_STREAM_STATES = text(
     """
     SELECT at.stream, writer, last_number, consumed_up_to, shift_upto, shift_by, coalesce(event_id, ''),
-           EXISTS (SELECT FROM outbox WHERE number IS NULL)
+           EXISTS (SELECT FROM dockyard.outbox WHERE number IS NULL)
       FROM unnest(:streams, :lasts) AS retained (stream, last)
-      JOIN outbox_streams AS at USING (stream)
-      LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = retained.last
+      JOIN dockyard.outbox_streams AS at USING (stream)
+      LEFT JOIN dockyard.outbox ON outbox.stream = at.stream AND outbox.number = retained.last
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("lasts"))
-ASSIGN_NUMBERS = text("SELECT assign_outbox_numbers(:limit)")
+ASSIGN_NUMBERS = text("SELECT dockyard.assign_outbox_numbers(:limit)")
 
 # Numbers newly committed events, then selects the next events of each stream.
 SELECT_NEXT_EVENTS = text(
     """
     SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
       FROM (SELECT *, sum(octet_length(data)) OVER (PARTITION BY stream ORDER BY number) AS total_bytes
-              FROM next_outbox_batch(:limit, :streams, :afters, :uptos)) AS next
+              FROM dockyard.next_outbox_batch(:limit, :streams, :afters, :uptos)) AS next
      WHERE total_bytes - octet_length(data) < :bytes_max
      ORDER BY stream, number
     """
@@ -90,7 +91,7 @@ SELECT_LAG = text(
     SELECT reader, coalesce(extract(epoch FROM now() - min(oldest.written_at)), 0)::float8
       FROM unnest(:readers, :streams, :numbers) AS at (reader, stream, number)
       LEFT JOIN LATERAL (
-            SELECT written_at FROM outbox WHERE outbox.stream = at.stream AND outbox.number > at.number
+            SELECT written_at FROM dockyard.outbox WHERE outbox.stream = at.stream AND outbox.number > at.number
              ORDER BY outbox.number LIMIT 1) AS oldest ON true
      GROUP BY reader
     """
@@ -99,8 +100,8 @@ SELECT_LAG = text(
 # `consumed_up_to` never decreases, even if the broker loses the committed offsets.
 ADVANCE_CONSUMED_UP_TO = text(
     """
-    WITH locked AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
-    UPDATE outbox_streams AS at SET consumed_up_to = reached.number
+    WITH locked AS (SELECT stream FROM dockyard.outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
+    UPDATE dockyard.outbox_streams AS at SET consumed_up_to = reached.number
       FROM unnest(:streams, :numbers) AS reached (stream, number) JOIN locked USING (stream)
      WHERE at.stream = reached.stream AND at.consumed_up_to < reached.number
     """
@@ -111,30 +112,30 @@ ADVANCE_CONSUMED_UP_TO = text(
 # One more number is skipped, so that the broker's stream cannot pass as intact while it has the forgotten events.
 FAST_FORWARD_STREAM = text(
     """
-    UPDATE outbox_streams
+    UPDATE dockyard.outbox_streams
        SET last_number = greatest(last_number, :number) + 1, consumed_up_to = greatest(last_number, :number) + 1
      WHERE stream = :stream RETURNING last_number
     """
 )
-CLEAR_NUMBERS = text("UPDATE outbox SET number = NULL WHERE stream = :stream AND number > :after")
+CLEAR_NUMBERS = text("UPDATE dockyard.outbox SET number = NULL WHERE stream = :stream AND number > :after")
 
 # Used when only a consumer group claims to have seen events that this database lacks. The claim cannot be verified, so
 # it must not harm the other groups: the events that may be unread move past the claimed number, and those groups move
 # their offsets by the same amount.
 SHIFT_STREAM = text(
     """
-    UPDATE outbox_streams
+    UPDATE dockyard.outbox_streams
        SET shift_upto = last_number, shift_by = :number + 1 - consumed_up_to,
            last_number = last_number + :number + 1 - consumed_up_to, consumed_up_to = :number + 1
      WHERE stream = :stream AND last_number < :number RETURNING shift_by
     """
 ).bindparams(bindparam("number", type_=BigInteger))
-SHIFT_NUMBERS = text("UPDATE outbox SET number = number + :by WHERE stream = :stream AND number IS NOT NULL")
+SHIFT_NUMBERS = text("UPDATE dockyard.outbox SET number = number + :by WHERE stream = :stream AND number IS NOT NULL")
 
 # Deletes events that every group has consumed. The lower bound avoids scanning rows deleted by an earlier purge.
 PURGE = text(
     """
-    DELETE FROM outbox USING unnest(:streams, :afters, :uptos) AS old (stream, after, upto)
+    DELETE FROM dockyard.outbox USING unnest(:streams, :afters, :uptos) AS old (stream, after, upto)
      WHERE outbox.stream = old.stream AND outbox.number > old.after AND outbox.number <= old.upto
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))

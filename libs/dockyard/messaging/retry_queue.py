@@ -20,7 +20,7 @@ _COLUMNS = "event_id, type, source, subject, time, traceparent, data, stream, nu
 # Inserts in the given order, which is the order in which each subject's messages are applied.
 INSERT_MESSAGES = text(
     f"""
-    INSERT INTO deferred_messages (consumer_group, error, parked, {_COLUMNS})
+    INSERT INTO dockyard.deferred_messages (consumer_group, error, parked, {_COLUMNS})
     SELECT :consumer_group, :error, :parked, {_COLUMNS}
       FROM unnest(:event_ids, :types, :sources, :subjects, :times, :traceparents, :data, :streams, :numbers)
            WITH ORDINALITY AS new ({_COLUMNS}, message_id)
@@ -35,15 +35,16 @@ INSERT_MESSAGES = text(
     *bigint_arrays("numbers"),
 )
 SELECT_BLOCKED_SUBJECTS = text(
-    "SELECT DISTINCT subject FROM deferred_messages WHERE consumer_group = :consumer_group AND subject = ANY(:subjects)"
+    "SELECT DISTINCT subject FROM dockyard.deferred_messages"
+    " WHERE consumer_group = :consumer_group AND subject = ANY(:subjects)"
 ).bindparams(_GROUP, *text_arrays("subjects"))
 
 # Selects the first message of each subject, oldest first. Dead letters are left for an operator.
 SELECT_DUE = text(
     """
-    SELECT message_id FROM deferred_messages AS one
+    SELECT message_id FROM dockyard.deferred_messages AS one
      WHERE consumer_group = :consumer_group AND NOT parked AND message_id NOT IN (SELECT unnest(:later))
-       AND NOT EXISTS (SELECT FROM deferred_messages AS before
+       AND NOT EXISTS (SELECT FROM dockyard.deferred_messages AS before
                         WHERE (before.consumer_group, before.subject) = (one.consumer_group, one.subject)
                           AND before.message_id < one.message_id)
      ORDER BY message_id LIMIT :limit
@@ -53,8 +54,8 @@ SELECT_DUE = text(
 # Deletes and returns messages, skipping those locked by another replica. A rollback puts them back in the queue.
 DEQUEUE = text(
     """
-    DELETE FROM deferred_messages
-     WHERE message_id IN (SELECT message_id FROM deferred_messages
+    DELETE FROM dockyard.deferred_messages
+     WHERE message_id IN (SELECT message_id FROM dockyard.deferred_messages
                       WHERE message_id = ANY(:message_ids) AND NOT parked ORDER BY message_id FOR UPDATE SKIP LOCKED)
     RETURNING message_id, set_config('lock_timeout', :lock_timeout_ms, true),
               event_id, split_part(stream, ':', 1), type, source, subject, time, traceparent, data, stream, number
@@ -62,7 +63,8 @@ DEQUEUE = text(
 ).bindparams(*bigint_arrays("message_ids"), bindparam("lock_timeout_ms", type_=Text))
 RECORD_FAILURE = text(
     """
-    UPDATE deferred_messages SET failures = failures + 1, error = :error, parked = failures + 1 >= :failures_max
+    UPDATE dockyard.deferred_messages
+       SET failures = failures + 1, error = :error, parked = failures + 1 >= :failures_max
      WHERE message_id = :message_id
     RETURNING parked
     """
@@ -71,7 +73,7 @@ COUNT = text(
     """
     SELECT count(*) FILTER (WHERE parked), count(*) FILTER (WHERE NOT parked),
            coalesce(extract(epoch FROM now() - min(deferred_at) FILTER (WHERE NOT parked)), 0)::float8
-      FROM deferred_messages WHERE consumer_group = :consumer_group
+      FROM dockyard.deferred_messages WHERE consumer_group = :consumer_group
     """
 ).bindparams(_GROUP)
 ERROR_LENGTH_MAX = 1000

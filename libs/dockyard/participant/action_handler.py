@@ -45,7 +45,8 @@ ResultHandler = Callable[[Transaction, ResultT], Awaitable[None]]
 SELECT_STEP_RESULTS = text(
     """
     SELECT transaction_id, step, operation, result
-      FROM barrier JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
+      FROM dockyard.barrier
+      JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
      WHERE result IS NOT NULL
     """
 ).bindparams(*text_arrays("transaction_ids", "steps"))

@@ -30,25 +30,26 @@ OPERATION_NOUNS = {Operation.DO: "{}", Operation.CONFIRM: "confirmation of {}", 
 # The barrier rows of one transaction in claim order. It omits the rows that only block an action that never ran.
 SELECT_EFFECTS = text(
     """
-    SELECT action, step, operation, mode, created_at, result FROM barrier
+    SELECT action, step, operation, mode, created_at, result FROM dockyard.barrier
      WHERE transaction_id = :transaction_id AND NOT (operation = 'do' AND inserted_by = 'undo')
      ORDER BY created_at, step, operation LIMIT :limit
     """
 )
 SELECT_PENDING = text(
-    "SELECT step, pending_since, pending_message FROM external_calls"
+    "SELECT step, pending_since, pending_message FROM dockyard.external_calls"
     " WHERE transaction_id = :transaction_id AND pending_since IS NOT NULL"
 )
 # The calls to outside systems that are parked, and what operators have done about such calls.
 SELECT_REPAIRS = text(
     """
-    SELECT failed_at, step, operation, 'parked', error, failures FROM external_calls
+    SELECT failed_at, step, operation, 'parked', error, failures FROM dockyard.external_calls
      WHERE transaction_id = :transaction_id AND parked
     UNION ALL
     SELECT at, message->>'step', message->>'operation',
            CASE action_type WHEN 'retry' THEN 'retried' ELSE 'resolved as ' || action_type END || ' by ' || operator,
            justification, 0
-      FROM message_actions WHERE message->>'subject' = :transaction_id AND message->>'consumer_group' = 'external calls'
+      FROM dockyard.message_actions
+     WHERE message->>'subject' = :transaction_id AND message->>'consumer_group' = 'external calls'
      LIMIT 100
     """
 )
@@ -57,9 +58,9 @@ SELECT_REPAIRS = text(
 SELECT_PREPARED_STEPS = text(
     """
     SELECT action, step, 'do', 'prepare', prepared, result
-      FROM holds JOIN pg_prepared_xacts ON gid = :gid_prefix || transaction_id || ' ' || step
+      FROM dockyard.holds JOIN pg_prepared_xacts ON gid = :gid_prefix || transaction_id || ' ' || step
      WHERE transaction_id = :transaction_id AND database = current_database()
-       AND NOT EXISTS (SELECT FROM barrier
+       AND NOT EXISTS (SELECT FROM dockyard.barrier
                         WHERE (transaction_id, step, inserted_by) = (holds.transaction_id, holds.step, 'do'))
     """
 )

@@ -54,7 +54,7 @@ PrefetchFunction = Callable[[Transaction, Sequence[RequestT]], Awaitable[object]
 
 SELECT_KEY_RESULTS = text(
     """
-    SELECT step, fingerprint, result FROM barrier
+    SELECT step, fingerprint, result FROM dockyard.barrier
      WHERE transaction_id = :transaction_id AND operation = 'do' AND result IS NOT NULL
     """
 )

@@ -23,7 +23,7 @@ HOLD_NOT_FOUND = StoredResult(
 # Only a prepare can find a row: that of an earlier attempt whose transaction was then not prepared.
 UPSERT_HOLDS = text(
     """
-    INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+    INSERT INTO dockyard.holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
     SELECT transaction_id, step, action, coordinator, mode, fingerprint, result,
            clock_timestamp() + timeout_ms * interval '1 millisecond'
       FROM unnest(:transaction_ids, :steps, :actions, :coordinators, :modes, :fingerprints, :results, :timeouts_ms)
@@ -41,17 +41,18 @@ UPSERT_HOLDS = text(
 LOCK_HOLDS = text(
     """
     SELECT transaction_id, step, result
-      FROM holds JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
+      FROM dockyard.holds
+      JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
      WHERE mode = 'reserve' ORDER BY holds.transaction_id, holds.step FOR UPDATE OF holds
     """
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # The action's idempotency record is invisible while its transaction is prepared, so that hold is never deleted.
 DELETE_HOLDS = text(
     """
-    DELETE FROM holds USING unnest(:transaction_ids, :steps) AS ended (transaction_id, step)
+    DELETE FROM dockyard.holds USING unnest(:transaction_ids, :steps) AS ended (transaction_id, step)
      WHERE (holds.transaction_id, holds.step) = (ended.transaction_id, ended.step)
        AND (mode = 'reserve' OR EXISTS (
-            SELECT FROM barrier
+            SELECT FROM dockyard.barrier
              WHERE (transaction_id, step, operation) = (holds.transaction_id, holds.step, 'do')))
     """
 ).bindparams(*text_arrays("transaction_ids", "steps"))
@@ -59,7 +60,7 @@ DELETE_HOLDS = text(
 HOLDS_BACKLOG = text(
     """
     SELECT 'holds', coalesce(extract(epoch FROM now() - min(expires_at)), 0)::float8, count(*), 0
-      FROM holds WHERE mode = 'reserve'
+      FROM dockyard.holds WHERE mode = 'reserve'
     """
 )
 

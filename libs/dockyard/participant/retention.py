@@ -31,39 +31,39 @@ KeepKeys = Callable[[UnitOfWork, Sequence[bytes]], Awaitable[Sequence[bool]]]
 # Extends the range of ids in which a missing row may have been purged. The watermark never moves back.
 ADVANCE_WATERMARK = text(
     """
-    INSERT INTO barrier_purge_watermark (after, upto) VALUES (:after, :upto)
+    INSERT INTO dockyard.barrier_purge_watermark (after, upto) VALUES (:after, :upto)
     ON CONFLICT (after) DO UPDATE SET upto = greatest(barrier_purge_watermark.upto, excluded.upto)
     """
 )
-SELECT_WATERMARK = text("SELECT coalesce(max(upto), :after) FROM barrier_purge_watermark WHERE after = :after")
+SELECT_WATERMARK = text("SELECT coalesce(max(upto), :after) FROM dockyard.barrier_purge_watermark WHERE after = :after")
 # Keeps the watermark from advancing. It does not block commands, which only read the table.
-LOCK_WATERMARK = text("LOCK TABLE barrier_purge_watermark IN SHARE MODE")
+LOCK_WATERMARK = text("LOCK TABLE dockyard.barrier_purge_watermark IN SHARE MODE")
 # A transaction that the watermark has passed may have lost its rows, so it is too late to exempt it. An exemption is
 # dated so that it never delays a purge.
 INSERT_EXEMPTIONS = text(
     """
-    INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by, coordinator, created_at)
+    INSERT INTO dockyard.barrier (transaction_id, step, operation, fingerprint, inserted_by, coordinator, created_at)
     SELECT id, '', 'do', '', 'undo', :coordinator, 'epoch' FROM unnest(:transaction_ids) AS id
-     WHERE NOT EXISTS (SELECT FROM barrier_purge_watermark WHERE id > after AND id <= upto)
+     WHERE NOT EXISTS (SELECT FROM dockyard.barrier_purge_watermark WHERE id > after AND id <= upto)
     ON CONFLICT DO NOTHING
     """
 ).bindparams(*text_arrays("transaction_ids"))
-DELETE_EXEMPTIONS = text("DELETE FROM barrier WHERE transaction_id = ANY(:transaction_ids) AND step = ''").bindparams(
-    *text_arrays("transaction_ids")
-)
+DELETE_EXEMPTIONS = text(
+    "DELETE FROM dockyard.barrier WHERE transaction_id = ANY(:transaction_ids) AND step = ''"
+).bindparams(*text_arrays("transaction_ids"))
 # Deletes all of a transaction's rows or none: an action's row without that of its compensation would let a duplicate
 # compensate again. It skips a transaction if a row is recent or locked, or an unfinished external call needs it.
 DELETE_BARRIER_ROWS = text(
     """
     WITH locked AS (
-        SELECT transaction_id FROM barrier
+        SELECT transaction_id FROM dockyard.barrier
          WHERE transaction_id = ANY(:transaction_ids) AND created_at < now() - make_interval(secs => :seconds)
-           AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = barrier.transaction_id)
+           AND NOT EXISTS (SELECT FROM dockyard.external_calls WHERE transaction_id = barrier.transaction_id)
            FOR UPDATE SKIP LOCKED
     )
-    DELETE FROM barrier WHERE transaction_id IN (
+    DELETE FROM dockyard.barrier WHERE transaction_id IN (
         SELECT transaction_id FROM locked GROUP BY transaction_id
-        HAVING count(*) = (SELECT count(*) FROM barrier WHERE transaction_id = locked.transaction_id))
+        HAVING count(*) = (SELECT count(*) FROM dockyard.barrier WHERE transaction_id = locked.transaction_id))
     """
 ).bindparams(*text_arrays("transaction_ids"))
 # Finds the prefix of the first time-sortable transaction id after `:after`. The range of clients' keys, which may hold
@@ -71,10 +71,10 @@ DELETE_BARRIER_ROWS = text(
 SELECT_NEXT_PREFIX = text(
     """
     SELECT left(transaction_id, -33) FROM (
-        (SELECT transaction_id FROM barrier WHERE transaction_id > :after AND transaction_id < 'key:'
+        (SELECT transaction_id FROM dockyard.barrier WHERE transaction_id > :after AND transaction_id < 'key:'
             AND transaction_id ~ '._0[0-9a-f]{31}$' ORDER BY transaction_id LIMIT 1)
         UNION ALL
-        (SELECT transaction_id FROM barrier WHERE transaction_id > :after AND transaction_id >= 'key;'
+        (SELECT transaction_id FROM dockyard.barrier WHERE transaction_id > :after AND transaction_id >= 'key;'
             AND transaction_id ~ '._0[0-9a-f]{31}$' ORDER BY transaction_id LIMIT 1)
     ) AS next ORDER BY transaction_id LIMIT 1
     """
@@ -83,7 +83,7 @@ SELECT_NEXT_PREFIX = text(
 SELECT_OLD_COORDINATED = text(
     """
     SELECT transaction_id, array_remove(array_agg(DISTINCT coordinator), '')
-      FROM barrier WHERE transaction_id > :after AND transaction_id < :before
+      FROM dockyard.barrier WHERE transaction_id > :after AND transaction_id < :before
      GROUP BY transaction_id HAVING max(created_at) < now() - make_interval(secs => :seconds)
      ORDER BY transaction_id LIMIT :limit
     """
@@ -95,20 +95,21 @@ SELECT_OLD_COORDINATED = text(
 DELETE_OLD_KEYS = text(
     """
     WITH scanned AS (
-        SELECT transaction_id, step, operation, created_at FROM barrier
+        SELECT transaction_id, step, operation, created_at FROM dockyard.barrier
          WHERE transaction_id LIKE 'key:%' AND created_at > :after
            AND created_at < now() - make_interval(secs => :seconds)
          ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
     ), old AS (
-        SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
+        SELECT transaction_id, step, operation FROM scanned
+          JOIN dockyard.barrier USING (transaction_id, step, operation)
          WHERE step <> ALL(:checked_commands) AND NOT EXISTS (
-               SELECT FROM barrier AS done
+               SELECT FROM dockyard.barrier AS done
                 WHERE (done.transaction_id, done.step) = (barrier.transaction_id, barrier.step)
                   AND done.inserted_by = 'do' AND done.action <> '')
-           AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = barrier.transaction_id)
+           AND NOT EXISTS (SELECT FROM dockyard.external_calls WHERE transaction_id = barrier.transaction_id)
            FOR UPDATE OF barrier SKIP LOCKED
     ), deleted AS (
-        DELETE FROM barrier USING old
+        DELETE FROM dockyard.barrier USING old
          WHERE (barrier.transaction_id, barrier.step, barrier.operation)
              = (old.transaction_id, old.step, old.operation)
     )
@@ -117,7 +118,7 @@ DELETE_OLD_KEYS = text(
 ).bindparams(*text_arrays("checked_commands"))
 SELECT_COMMAND_KEYS = text(
     """
-    SELECT transaction_id, result FROM barrier
+    SELECT transaction_id, result FROM dockyard.barrier
      WHERE transaction_id LIKE 'key:%' AND created_at > :after AND created_at <= :until
        AND step = :command AND inserted_by = 'do' AND action = ''
     """
@@ -125,9 +126,9 @@ SELECT_COMMAND_KEYS = text(
 # The age is checked again, because another replica may have purged a key and a client may have reused it.
 DELETE_COMMAND_KEYS = text(
     """
-    DELETE FROM barrier
+    DELETE FROM dockyard.barrier
      WHERE (transaction_id, step, operation) IN (
-           SELECT transaction_id, step, operation FROM barrier
+           SELECT transaction_id, step, operation FROM dockyard.barrier
             WHERE transaction_id = ANY(:transaction_ids) AND step = :command AND created_at <= :until
               FOR UPDATE SKIP LOCKED)
     RETURNING transaction_id
@@ -137,21 +138,22 @@ DELETE_COMMAND_KEYS = text(
 DELETE_OLD_ACTION_KEYS = text(
     """
     WITH scanned AS (
-        SELECT transaction_id, created_at FROM barrier
+        SELECT transaction_id, created_at FROM dockyard.barrier
          WHERE transaction_id LIKE 'key:%' AND created_at > :after
            AND created_at < now() - make_interval(secs => :seconds)
          ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
     ), old AS (
-        SELECT transaction_id, step FROM barrier AS done
+        SELECT transaction_id, step FROM dockyard.barrier AS done
          WHERE transaction_id = ANY(ARRAY(SELECT transaction_id FROM scanned))
            AND inserted_by = 'do' AND action = ANY(:actions) AND coordinator = ''
-           AND (SELECT max(created_at) FROM barrier WHERE (transaction_id, step) = (done.transaction_id, done.step))
+           AND (SELECT max(created_at) FROM dockyard.barrier
+                 WHERE (transaction_id, step) = (done.transaction_id, done.step))
                < now() - make_interval(secs => :seconds)
-           AND NOT EXISTS (SELECT FROM holds WHERE transaction_id = done.transaction_id)
-           AND NOT EXISTS (SELECT FROM external_calls WHERE transaction_id = done.transaction_id)
+           AND NOT EXISTS (SELECT FROM dockyard.holds WHERE transaction_id = done.transaction_id)
+           AND NOT EXISTS (SELECT FROM dockyard.external_calls WHERE transaction_id = done.transaction_id)
            FOR UPDATE SKIP LOCKED
     ), deleted AS (
-        DELETE FROM barrier
+        DELETE FROM dockyard.barrier
          WHERE transaction_id = ANY(ARRAY(SELECT transaction_id FROM old))
            AND (transaction_id, step) IN (SELECT transaction_id, step FROM old)
     )

@@ -37,7 +37,7 @@ ResultT = TypeVar("ResultT")
 
 Finder = Callable[[Transaction], Awaitable[ResultT | None]]
 
-HAS_COORDINATOR = text("SELECT EXISTS (SELECT FROM barrier WHERE transaction_id = :id AND coordinator <> '')")
+HAS_COORDINATOR = text("SELECT EXISTS (SELECT FROM dockyard.barrier WHERE transaction_id = :id AND coordinator <> '')")
 
 
 class RegisteredAction(ABC, Generic[RequestT, ResultT]):

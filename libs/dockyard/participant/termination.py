@@ -37,17 +37,18 @@ IDLE_INTERVAL_FACTOR = 5
 
 # A hold without a coordinator is left to the client that created it.
 SELECT_GROUPS = text(
-    "SELECT coordinator, mode, min(expires_at) < now() FROM holds WHERE coordinator <> '' GROUP BY coordinator, mode"
+    "SELECT coordinator, mode, min(expires_at) < now() FROM dockyard.holds"
+    " WHERE coordinator <> '' GROUP BY coordinator, mode"
 )
 SELECT_EXPIRED = text(
     """
-    SELECT DISTINCT transaction_id FROM holds
+    SELECT DISTINCT transaction_id FROM dockyard.holds
      WHERE expires_at < now() AND coordinator = :coordinator AND mode = :mode AND transaction_id > :after
      ORDER BY transaction_id LIMIT :limit
     """
 )
 SELECT_STEPS = text(
-    "SELECT action, step FROM holds WHERE transaction_id = :transaction_id AND coordinator = :coordinator"
+    "SELECT action, step FROM dockyard.holds WHERE transaction_id = :transaction_id AND coordinator = :coordinator"
     " AND mode = :mode ORDER BY step"
 )
 

@@ -44,7 +44,7 @@ IS_PREPARED = text("SELECT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = :gi
 # The idempotency record is inside the prepared transaction. The hold has a copy.
 SELECT_PREPARED_RECORD = text(
     """
-    SELECT fingerprint, result, 'do', false, mode, action, coordinator FROM holds
+    SELECT fingerprint, result, 'do', false, mode, action, coordinator FROM dockyard.holds
      WHERE transaction_id = :transaction_id AND step = :step
     """
 )

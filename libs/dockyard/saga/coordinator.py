@@ -37,7 +37,9 @@ RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
 SignalT = TypeVar("SignalT")
 
-SAGAS = table("sagas", column("saga_id", Text), column("status", Text), column("parked_reason", Text))
+SAGAS = table(
+    "sagas", column("saga_id", Text), column("status", Text), column("parked_reason", Text), schema="dockyard"
+)
 SUFFIX_PATTERN = re.compile(r"(/[A-Za-z0-9_-]{1,40}){0,4}")
 
 

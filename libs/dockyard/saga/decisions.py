@@ -16,23 +16,25 @@ from dockyard.saga.run import Failure
 
 RECORD = text(
     """
-    UPDATE sagas SET decision = CASE sagas.decision WHEN '' THEN wanted.decision ELSE sagas.decision END
+    UPDATE dockyard.sagas SET decision = CASE sagas.decision WHEN '' THEN wanted.decision ELSE sagas.decision END
       FROM unnest(:saga_ids, :decisions) AS wanted (saga_id, decision)
      WHERE sagas.saga_id = wanted.saga_id
     RETURNING sagas.saga_id, sagas.decision, abort_code, abort_message
     """
 ).bindparams(*text_arrays("saga_ids", "decisions"))
-WITHDRAW = text("UPDATE sagas SET decision = '' WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
+WITHDRAW = text("UPDATE dockyard.sagas SET decision = '' WHERE saga_id = ANY(:saga_ids)").bindparams(
+    *text_arrays("saga_ids")
+)
 LOCK = text(
     """
-    SELECT saga, version, steps_hash, status, outcome, decision, input::text FROM sagas
+    SELECT saga, version, steps_hash, status, outcome, decision, input::text FROM dockyard.sagas
      WHERE saga_id = :saga_id FOR UPDATE
     """
 )
 # `wake_at` ends a wait that the saga is about to begin.
 ABORT = text(
     """
-    UPDATE sagas SET decision = 'abort', abort_code = :code, abort_message = :message, wake_at = now()
+    UPDATE dockyard.sagas SET decision = 'abort', abort_code = :code, abort_message = :message, wake_at = now()
      WHERE saga_id = :saga_id
     """
 )

@@ -24,10 +24,10 @@ HEALTH_CHECK_TIMEOUT_SECONDS = 1.0
 # Likewise, one late heartbeat does not end an isolation.
 CHECKS_UNTIL_CHANGE = 4
 
-WRITE_HEARTBEAT = text("UPDATE coordinator_heartbeat SET at = clock_timestamp()")
+WRITE_HEARTBEAT = text("UPDATE dockyard.coordinator_heartbeat SET at = clock_timestamp()")
 # A heartbeat from the future was written before the database's clock was set back.
 IS_HEARTBEAT_FRESH = text(
-    "SELECT at BETWEEN clock_timestamp() - interval '2.5 s' AND clock_timestamp() FROM coordinator_heartbeat"
+    "SELECT at BETWEEN clock_timestamp() - interval '2.5 s' AND clock_timestamp() FROM dockyard.coordinator_heartbeat"
 )
 
 log = get_logger(__name__)

@@ -35,28 +35,28 @@ TRANSACTIONS_MAX = 1000
 ABORT_TIMEOUT_SECONDS = 3.0
 UNFINISHED_STATES = frozenset(get_args(TransactionStatus)) - {ENDED}
 
-SELECT_DECISIONS = text("SELECT saga_id, decision, status FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(
-    *text_arrays("saga_ids")
-)
+SELECT_DECISIONS = text(
+    "SELECT saga_id, decision, status FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids)"
+).bindparams(*text_arrays("saga_ids"))
 # Participants count the retention period from their own last record, which may be months before the saga ends.
 IS_RETAINED = "(status <> 'ended' OR updated_at > now() - make_interval(secs => :seconds))"
 # The ids of a transaction's sagas are its own id, and that id followed by "/", which sorts just before "0".
 SELECT_RETAINED = text(
     f"""
     SELECT id FROM unnest(:ids) AS requested (id)
-     WHERE EXISTS (SELECT FROM sagas WHERE saga_id >= id AND saga_id < id || '0' AND {IS_RETAINED})
+     WHERE EXISTS (SELECT FROM dockyard.sagas WHERE saga_id >= id AND saga_id < id || '0' AND {IS_RETAINED})
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("ids"))
 SELECT_RETAINED_RANGE = text(
     f"""
-    SELECT DISTINCT split_part(saga_id, '/', 1) FROM sagas
+    SELECT DISTINCT split_part(saga_id, '/', 1) FROM dockyard.sagas
      WHERE saga_id >= :after || '0' AND saga_id < :upto || '0' AND {IS_RETAINED} ORDER BY 1 LIMIT :limit
     """  # noqa: S608  # Only constants are interpolated.
 )
 SELECT_SAGAS = text(
     """
     SELECT saga_id FROM unnest(:ids) AS requested (id)
-      JOIN sagas ON saga_id >= id AND saga_id < id || '0' AND split_part(saga_id, '/', 1) = id
+      JOIN dockyard.sagas ON saga_id >= id AND saga_id < id || '0' AND split_part(saga_id, '/', 1) = id
     """
 ).bindparams(*text_arrays("ids"))
 

@@ -31,7 +31,7 @@ from dockyard.telemetry.logs import get_logger
 # Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
 INSERT_SAGAS = text(
     """
-    INSERT INTO sagas
+    INSERT INTO dockyard.sagas
            (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token, sensitive, steps_hash)
     SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token,
            string_to_array(sensitive, ','), steps_hash
@@ -55,16 +55,16 @@ INSERT_SAGAS = text(
 APPEND_RECORDS = text(
     """
     WITH locked AS (
-        SELECT saga_id, owner_token FROM sagas WHERE saga_id = ANY(:locked_ids) FOR NO KEY UPDATE SKIP LOCKED
+        SELECT saga_id, owner_token FROM dockyard.sagas WHERE saga_id = ANY(:locked_ids) FOR NO KEY UPDATE SKIP LOCKED
     ), inserted AS (
-        INSERT INTO saga_log (saga_id, seq, at, entry)
+        INSERT INTO dockyard.saga_log (saga_id, seq, at, entry)
         SELECT saga_id, seq, at, entry::jsonb
           FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
          WHERE saga_id IN (SELECT saga_id FROM locked)
         ON CONFLICT DO NOTHING
         RETURNING seq
     ), updated AS (
-        UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
+        UPDATE dockyard.sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
                          parked_reason = new.parked_reason, owner_token = new.owner_token,
                          updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
                          input = CASE new.status WHEN 'ended' THEN input - sensitive ELSE input END,
@@ -74,7 +74,7 @@ APPEND_RECORDS = text(
          WHERE sagas.saga_id = new.saga_id AND new.saga_id IN (SELECT saga_id FROM locked)
         RETURNING sagas.saga_id, new.status = 'ended' AND sensitive <> '{}' AS erases
     ), erased AS (
-        UPDATE saga_log SET entry = entry - 'requests'
+        UPDATE dockyard.saga_log SET entry = entry - 'requests'
          WHERE saga_id = ANY(ARRAY(SELECT saga_id FROM updated WHERE erases)) AND entry->>'type' = 'ItemsDecided'
     )
     SELECT saga_id, owner_token, (SELECT count(*) FROM inserted) AS inserted_count FROM locked
@@ -86,26 +86,28 @@ APPEND_RECORDS = text(
     *double_arrays("wait_seconds"),
     *bigint_arrays("owner_tokens"),
 )
-SELECT_EXISTING = text("SELECT saga_id FROM sagas WHERE saga_id = ANY(:saga_ids)").bindparams(*text_arrays("saga_ids"))
+SELECT_EXISTING = text("SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids)").bindparams(
+    *text_arrays("saga_ids")
+)
 
 # Returns the sagas whose log already has a different entry with one of these sequence numbers.
 SELECT_CONFLICTS = text(
     """
     SELECT DISTINCT saga_id
       FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
-      JOIN saga_log AS existing USING (saga_id, seq)
+      JOIN dockyard.saga_log AS existing USING (saga_id, seq)
      WHERE existing.entry <> new.entry::jsonb OR existing.at <> new.at
     """
 ).bindparams(*text_arrays("saga_ids", "entries"), *integer_arrays("seqs"), *timestamp_arrays("times"))
 
 IS_COMPENSATING = text(
-    "SELECT EXISTS (SELECT FROM saga_log WHERE saga_id = :saga_id AND entry->>'type' = 'UndoDecided')"
+    "SELECT EXISTS (SELECT FROM dockyard.saga_log WHERE saga_id = :saga_id AND entry->>'type' = 'UndoDecided')"
 )
 
 # Uses the partial index `sagas_unfinished`.
 SELECT_UNFINISHED = text(
     """
-    SELECT saga_id, owner_token FROM sagas
+    SELECT saga_id, owner_token FROM dockyard.sagas
      WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:excluded_owners)
        AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
      ORDER BY saga_id LIMIT :limit
@@ -113,9 +115,9 @@ SELECT_UNFINISHED = text(
 ).bindparams(*bigint_arrays("excluded_owners"), *text_arrays("runnable_keys"))
 WAKE_DUE = text(
     """
-    UPDATE sagas SET status = 'running', wake_at = NULL, woke_at = now(), updated_at = now()
+    UPDATE dockyard.sagas SET status = 'running', wake_at = NULL, woke_at = now(), updated_at = now()
      WHERE saga_id = ANY(ARRAY(
-            SELECT saga_id FROM sagas
+            SELECT saga_id FROM dockyard.sagas
              WHERE status = 'waiting' AND wake_at <= now()
                AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
              ORDER BY wake_at LIMIT :limit FOR NO KEY UPDATE SKIP LOCKED))
@@ -128,8 +130,9 @@ SELECT_BY_ID = text(
     """
     SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token, steps_hash, woke_at,
            wake_at, abort_code, abort_message,
-           ARRAY(SELECT (seq, at, entry::text) FROM saga_log WHERE saga_id = sagas.saga_id ORDER BY seq) AS records
-      FROM sagas WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
+           ARRAY(SELECT (seq, at, entry::text) FROM dockyard.saga_log
+                  WHERE saga_id = sagas.saga_id ORDER BY seq) AS records
+      FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
     """
 ).bindparams(*text_arrays("saga_ids"))
 

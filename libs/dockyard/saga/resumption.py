@@ -23,20 +23,21 @@ RESUMED = Resumed("the coordinator", "a participant's call to an outside system 
 # A waiting saga needs no flag, because the report wakes it.
 REQUEST = text(
     """
-    UPDATE sagas SET should_resume = true
-     WHERE saga_id IN (SELECT saga_id FROM sagas WHERE saga_id = ANY(:saga_ids) AND status NOT IN ('waiting', 'ended')
+    UPDATE dockyard.sagas SET should_resume = true
+     WHERE saga_id IN (SELECT saga_id FROM dockyard.sagas
+                        WHERE saga_id = ANY(:saga_ids) AND status NOT IN ('waiting', 'ended')
                         ORDER BY saga_id FOR NO KEY UPDATE)
     """
 ).bindparams(*text_arrays("saga_ids"))
 TAKE_REQUESTS = text(
     """
     WITH due AS MATERIALIZED (
-        SELECT saga_id FROM sagas
+        SELECT saga_id FROM dockyard.sagas
          WHERE status = 'parked' AND should_resume AND concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys)
          LIMIT :limit FOR NO KEY UPDATE SKIP LOCKED
     )
-    UPDATE sagas SET should_resume = false WHERE saga_id IN (SELECT saga_id FROM due)
-    RETURNING saga_id, (SELECT max(seq) FROM saga_log WHERE saga_log.saga_id = sagas.saga_id)
+    UPDATE dockyard.sagas SET should_resume = false WHERE saga_id IN (SELECT saga_id FROM due)
+    RETURNING saga_id, (SELECT max(seq) FROM dockyard.saga_log WHERE saga_log.saga_id = sagas.saga_id)
     """
 ).bindparams(*text_arrays("runnable_keys"))
 

@@ -15,24 +15,24 @@ from dockyard.saga.run import transaction_id_of
 PURGE_ENDED_SAGAS = text(
     """
     WITH old AS (
-        SELECT saga_id FROM sagas
+        SELECT saga_id FROM dockyard.sagas
          WHERE saga_id > :after AND saga_id < :before AND status = 'ended'
            AND updated_at < now() - make_interval(secs => :seconds)
          ORDER BY saga_id LIMIT :limit
            FOR UPDATE SKIP LOCKED
     ), deleted_entries AS (
-        DELETE FROM saga_log USING old WHERE saga_log.saga_id = old.saga_id
+        DELETE FROM dockyard.saga_log USING old WHERE saga_log.saga_id = old.saga_id
     ), deleted_waits AS (
-        DELETE FROM saga_waits USING old WHERE saga_waits.saga_id = old.saga_id
+        DELETE FROM dockyard.saga_waits USING old WHERE saga_waits.saga_id = old.saga_id
     ), deleted_records AS (
-        DELETE FROM barrier USING old WHERE barrier.transaction_id = 'saga:' || old.saga_id
+        DELETE FROM dockyard.barrier USING old WHERE barrier.transaction_id = 'saga:' || old.saga_id
     ), deleted_sagas AS (
-        DELETE FROM sagas USING old WHERE sagas.saga_id = old.saga_id
+        DELETE FROM dockyard.sagas USING old WHERE sagas.saga_id = old.saga_id
     )
     SELECT count(*), max(saga_id) FROM old
     """
 )
-SELECT_NEXT_ID = text("SELECT min(saga_id) FROM sagas WHERE saga_id > :after")
+SELECT_NEXT_ID = text("SELECT min(saga_id) FROM dockyard.sagas WHERE saga_id > :after")
 
 
 def saga_purge(database: Database, retention_days: float, clock: Clock) -> PurgeSteps:

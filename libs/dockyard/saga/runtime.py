@@ -46,15 +46,15 @@ from dockyard.transaction import Transaction
 SAGA_BACKLOG = text(
     """
     SELECT 'sagas', coalesce(extract(epoch FROM now() - min(updated_at)), 0)::float8, count(*),
-           (SELECT count(*) FROM sagas WHERE status = 'parked')
-      FROM sagas WHERE status IN ('running', 'compensating')
+           (SELECT count(*) FROM dockyard.sagas WHERE status = 'parked')
+      FROM dockyard.sagas WHERE status IN ('running', 'compensating')
     """
 )
 # Waiting is not lag. Only a wake-up that is overdue is.
 WAITING_SAGA_BACKLOG = text(
     """
     SELECT 'waiting sagas', coalesce(extract(epoch FROM now() - min(wake_at)), 0)::float8, count(*), 0
-      FROM sagas WHERE status = 'waiting'
+      FROM dockyard.sagas WHERE status = 'waiting'
     """
 )
 # A few slow sagas are normal. This lag is the age of the oldest one after 50 of them, so it shows a general stall.
@@ -63,7 +63,7 @@ WAITING_SAGA_BACKLOG = text(
 STALLED_SAGA_BACKLOG = text(
     """
     SELECT 'stalled sagas', coalesce(max(extract(epoch FROM now() - active_since)), 0)::float8, count(*), 0
-      FROM (SELECT coalesce(woke_at, started_at) AS active_since FROM sagas
+      FROM (SELECT coalesce(woke_at, started_at) AS active_since FROM dockyard.sagas
              WHERE status IN ('running', 'compensating')
                AND concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys)
              ORDER BY active_since OFFSET 50) AS slow
@@ -73,7 +73,7 @@ STALLED_SAGA_BACKLOG = text(
 STALL_POLL_INTERVAL_SECONDS = 1.0
 COUNT_STRANDED = text(
     """
-    SELECT count(*) FROM sagas
+    SELECT count(*) FROM dockyard.sagas
      WHERE (status IN ('running', 'compensating') OR (status = 'waiting' AND wake_at <= now()))
        AND owner_token <> ALL(:peer_tokens)
        AND concat_ws(' ', saga, version, steps_hash) <> ALL(:runnable_keys)
@@ -81,11 +81,11 @@ COUNT_STRANDED = text(
 ).bindparams(*bigint_arrays("peer_tokens"), *text_arrays("runnable_keys"))
 SELECT_CHANGES = text(
     """
-    SELECT saga_id, status, abort_code, abort_message FROM sagas
+    SELECT saga_id, status, abort_code, abort_message FROM dockyard.sagas
      WHERE saga_id = ANY(:saga_ids) AND (status IN ('waiting', 'parked', 'ended') OR abort_code <> '')
     """
 ).bindparams(*text_arrays("saga_ids"))
-SELECT_EXISTS = text("SELECT true FROM sagas WHERE saga_id = :saga_id")
+SELECT_EXISTS = text("SELECT true FROM dockyard.sagas WHERE saga_id = :saga_id")
 
 log = get_logger(__name__)
 

@@ -31,27 +31,29 @@ ABANDONED = "its steps are no longer declared"
 
 INSERT_VERSION = text(
     """
-    INSERT INTO saga_versions (saga, version, steps_hash, steps)
+    INSERT INTO dockyard.saga_versions (saga, version, steps_hash, steps)
     VALUES (:saga, :version, :steps_hash, CAST(:steps AS text)::jsonb) ON CONFLICT DO NOTHING
     """
 )
-SELECT_FIRST_DECLARATIONS = text("SELECT saga, version, steps::text FROM saga_versions WHERE steps_hash = ''")
-INSERT_RELEASE = text("INSERT INTO saga_releases (versions_hash) VALUES (:versions_hash) ON CONFLICT DO NOTHING")
+SELECT_FIRST_DECLARATIONS = text("SELECT saga, version, steps::text FROM dockyard.saga_versions WHERE steps_hash = ''")
+INSERT_RELEASE = text(
+    "INSERT INTO dockyard.saga_releases (versions_hash) VALUES (:versions_hash) ON CONFLICT DO NOTHING"
+)
 # The conditions on `status` in these queries are those of the partial indexes.
 SELECT_UNFINISHED = text(
     """
     SELECT saga, version, steps_hash, steps::text, total, parked, waiting, oldest_started_at
       FROM (SELECT saga, version, steps_hash, count(*) AS total, count(*) FILTER (WHERE status = 'parked') AS parked,
                    count(*) FILTER (WHERE status = 'waiting') AS waiting, min(started_at) AS oldest_started_at
-              FROM sagas WHERE status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting'
+              FROM dockyard.sagas WHERE status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting'
              GROUP BY saga, version, steps_hash) AS unfinished
-      LEFT JOIN saga_versions USING (saga, version, steps_hash)
+      LEFT JOIN dockyard.saga_versions USING (saga, version, steps_hash)
      ORDER BY saga, version, oldest_started_at
     """
 )
 SELECT_OTHER_LOGGED_STEPS = text(
     """
-    SELECT DISTINCT entry->>'step' FROM sagas JOIN saga_log USING (saga_id)
+    SELECT DISTINCT entry->>'step' FROM dockyard.sagas JOIN dockyard.saga_log USING (saga_id)
      WHERE (status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting')
        AND saga = :saga AND version = :version AND steps_hash = '' AND entry->>'step' <> ALL(:names)
      ORDER BY 1
@@ -59,7 +61,8 @@ SELECT_OTHER_LOGGED_STEPS = text(
 ).bindparams(*text_arrays("names"))
 SELECT_LOG_ENDS = text(
     """
-    SELECT saga_id, status, (SELECT coalesce(max(seq), 0) FROM saga_log WHERE saga_id = sagas.saga_id) FROM sagas
+    SELECT saga_id, status, (SELECT coalesce(max(seq), 0) FROM dockyard.saga_log WHERE saga_id = sagas.saga_id)
+      FROM dockyard.sagas
      WHERE (status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting')
        AND saga = :saga AND version = :version AND steps_hash = :steps_hash
     """

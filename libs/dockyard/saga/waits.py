@@ -26,7 +26,7 @@ from dockyard.saga.step_invoker import CommandContext
 
 ATTEMPT_WAIT = text(
     """
-    INSERT INTO saga_waits AS waits (saga_id, step, deadline)
+    INSERT INTO dockyard.saga_waits AS waits (saga_id, step, deadline)
     VALUES (:saga_id, :step, coalesce(:until, clock_timestamp() + make_interval(secs => :seconds)))
     ON CONFLICT (saga_id, step) DO UPDATE
        SET deadline = coalesce(waits.deadline, excluded.deadline),
@@ -38,17 +38,17 @@ ATTEMPT_WAIT = text(
 # Returns no row if the wait has an outcome, or its deadline has passed.
 STORE_SIGNAL = text(
     """
-    INSERT INTO saga_waits AS waits (saga_id, step, outcome, signal)
+    INSERT INTO dockyard.saga_waits AS waits (saga_id, step, outcome, signal)
     VALUES (:saga_id, :step, 'signal', CAST(:signal AS text)::jsonb)
     ON CONFLICT (saga_id, step) DO UPDATE SET outcome = excluded.outcome, signal = excluded.signal
      WHERE waits.outcome = '' AND coalesce(waits.deadline > clock_timestamp(), true)
     RETURNING deadline IS NOT NULL AS is_reached
     """
 )
-SELECT_SIGNAL = text("SELECT signal::text FROM saga_waits WHERE saga_id = :saga_id AND step = :step")
+SELECT_SIGNAL = text("SELECT signal::text FROM dockyard.saga_waits WHERE saga_id = :saga_id AND step = :step")
 IS_UNREACHABLE = text(
     """
-    SELECT true FROM saga_log
+    SELECT true FROM dockyard.saga_log
      WHERE saga_id = :saga_id
        AND (entry->>'type' IN ('UndoDecided', 'Ended', 'ForceClosed')
             OR entry->>'step' = :step
@@ -59,11 +59,11 @@ IS_UNREACHABLE = text(
 # Returns whether each saga was suspended. The subquery locks in order, so that two calls cannot deadlock.
 WAKE = text(
     """
-    UPDATE sagas SET status = CASE status WHEN 'waiting' THEN 'running' ELSE status END,
+    UPDATE dockyard.sagas SET status = CASE status WHEN 'waiting' THEN 'running' ELSE status END,
                      wake_at = CASE status WHEN 'waiting' THEN NULL ELSE now() END,
                      woke_at = CASE status WHEN 'waiting' THEN now() ELSE woke_at END,
                      updated_at = CASE status WHEN 'waiting' THEN now() ELSE updated_at END
-     WHERE saga_id IN (SELECT saga_id FROM sagas WHERE saga_id = ANY(:saga_ids) AND status <> 'ended'
+     WHERE saga_id IN (SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) AND status <> 'ended'
                         ORDER BY saga_id FOR NO KEY UPDATE)
     RETURNING saga_id, wake_at IS NULL
     """

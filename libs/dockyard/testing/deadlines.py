@@ -7,26 +7,28 @@ from typing import Any
 
 from dockyard.audit.runner import wait_until_settled
 from dockyard.db import postgres
+from dockyard.db.table_names import qualify
 from dockyard.errors import check_timedelta
 
 STOPS_MAX = 200
 
 NEXT_DEADLINE = """
-    SELECT least((SELECT min(due_at) FROM durable_timers WHERE NOT parked),
-                 (SELECT min(wake_at) FROM sagas WHERE status = 'waiting'),
-                 (SELECT min(pending_until) FROM external_calls WHERE pending_until > now())) - now()
+    SELECT least((SELECT min(due_at) FROM dockyard.durable_timers WHERE NOT parked),
+                 (SELECT min(wake_at) FROM dockyard.sagas WHERE status = 'waiting'),
+                 (SELECT min(pending_until) FROM dockyard.external_calls WHERE pending_until > now())) - now()
 """
-LAST_POLL = "SELECT max(poll_at) - now() FROM external_calls"
+LAST_POLL = "SELECT max(poll_at) - now() FROM dockyard.external_calls"
 MOVES = (
-    "UPDATE sagas SET wake_at = wake_at - $1::interval WHERE status = 'waiting'",
-    "UPDATE saga_waits SET deadline = deadline - $1::interval WHERE outcome = ''",
+    "UPDATE dockyard.sagas SET wake_at = wake_at - $1::interval WHERE status = 'waiting'",
+    "UPDATE dockyard.saga_waits SET deadline = deadline - $1::interval WHERE outcome = ''",
     """
-    UPDATE external_calls SET pending_since = pending_since - $1::interval,
-                              pending_until = pending_until - $1::interval, poll_at = poll_at - $1::interval
+    UPDATE dockyard.external_calls
+       SET pending_since = pending_since - $1::interval, pending_until = pending_until - $1::interval,
+           poll_at = poll_at - $1::interval
      WHERE pending_until IS NOT NULL
     """,
-    "UPDATE tracked_choreographies SET deadline_at = deadline_at - $1::interval WHERE status <> 'ended'",
-    "UPDATE durable_timers SET due_at = due_at - $1::interval WHERE NOT parked",
+    "UPDATE dockyard.tracked_choreographies SET deadline_at = deadline_at - $1::interval WHERE status <> 'ended'",
+    "UPDATE dockyard.durable_timers SET due_at = due_at - $1::interval WHERE NOT parked",
 )
 
 
@@ -62,7 +64,7 @@ async def _connect(stack: AsyncExitStack, url: str) -> Any:
 
 
 async def _read_delays(connections: Sequence[Any], query: str) -> list[timedelta]:
-    delays = [await connection.fetchval(query) for connection in connections]
+    delays = [await connection.fetchval(qualify(query, "")) for connection in connections]
     return [max(delay, timedelta(0)) for delay in delays if delay is not None]
 
 
@@ -73,4 +75,4 @@ async def _move(connections: Sequence[Any], delay: timedelta) -> None:
             await transactions.enter_async_context(connection.transaction())
             await connection.execute("SET LOCAL TimeZone = 'UTC'")  # Otherwise a day may have 23 or 25 hours.
             for statement in MOVES:
-                await connection.execute(statement, delay)
+                await connection.execute(qualify(statement, ""), delay)

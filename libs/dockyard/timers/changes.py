@@ -16,10 +16,10 @@ WRITE_CHANGES = text(
         SELECT * FROM unnest(:commands, :keys, :data, :times, :delays, :traceparents)
                    AS change (command, key, data, at, delay, traceparent)
     ), cancelled AS (
-        DELETE FROM durable_timers USING changes
+        DELETE FROM dockyard.durable_timers USING changes
          WHERE (durable_timers.command, durable_timers.key) = (changes.command, changes.key) AND changes.data IS NULL
     )
-    INSERT INTO durable_timers (command, key, due_at, data, traceparent)
+    INSERT INTO dockyard.durable_timers (command, key, due_at, data, traceparent)
     SELECT command, key, greatest(at, statement_timestamp() + delay, statement_timestamp()), data, traceparent
       FROM changes WHERE data IS NOT NULL ORDER BY command, key
     ON CONFLICT (command, key) DO UPDATE
@@ -32,7 +32,7 @@ WRITE_CHANGES = text(
     *timestamp_arrays("times"),
     bindparam("delays", type_=ARRAY(INTERVAL)),
 )
-LOCK_TIMER = text("SELECT true FROM durable_timers WHERE timer_id = :timer_id FOR UPDATE")
+LOCK_TIMER = text("SELECT true FROM dockyard.durable_timers WHERE timer_id = :timer_id FOR UPDATE")
 
 
 class TimerSupersededError(Exception):

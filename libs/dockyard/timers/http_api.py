@@ -19,7 +19,7 @@ SELECT_PAGE = text(
     """
     SELECT timer_id::text, command, key, due_at,
            CASE WHEN parked THEN 'dead-lettered' WHEN due_at <= now() THEN 'due' ELSE 'scheduled' END, failures, error
-      FROM durable_timers WHERE (due_at, timer_id) > (:due_at, :timer_id) AND :command IN ('', command)
+      FROM dockyard.durable_timers WHERE (due_at, timer_id) > (:due_at, :timer_id) AND :command IN ('', command)
      ORDER BY due_at, durable_timers.timer_id LIMIT :limit
     """
 )

@@ -50,10 +50,10 @@ UNDECLARED_POLL_INTERVAL_SECONDS = 60.0
 
 CLAIM_DUE = text(
     """
-    UPDATE durable_timers SET retry_at = now() + make_interval(secs => :seconds)
+    UPDATE dockyard.durable_timers SET retry_at = now() + make_interval(secs => :seconds)
      WHERE timer_id = ANY(ARRAY(
         SELECT due.timer_id FROM unnest(:commands, :limits) AS free (command, slots), LATERAL (
-            SELECT timer_id FROM durable_timers
+            SELECT timer_id FROM dockyard.durable_timers
              WHERE command = free.command AND NOT parked AND greatest(due_at, retry_at) <= now()
                AND timer_id <> ALL(:running)
              ORDER BY greatest(due_at, retry_at) LIMIT free.slots FOR UPDATE SKIP LOCKED) AS due))
@@ -65,13 +65,14 @@ CLAIM_DUE = text(
 # cancellation wait for the handler. The lock's key is a 16-bit tag, 17495, followed by the id.
 BEGIN_FIRING = text(
     """
-    SELECT pg_try_advisory_xact_lock((17495::bigint << 48) + timer_id) FROM durable_timers
+    SELECT pg_try_advisory_xact_lock((17495::bigint << 48) + timer_id) FROM dockyard.durable_timers
      WHERE timer_id = :timer_id AND NOT parked
     """
 )
 RECORD_FAILURE = text(
     """
-    UPDATE durable_timers SET failures = failures + :count, parked = failures + :count >= :failures_max, error = :error,
+    UPDATE dockyard.durable_timers
+       SET failures = failures + :count, parked = failures + :count >= :failures_max, error = :error,
                       retry_at = now() + make_interval(secs => :seconds)
      WHERE timer_id = :timer_id
     RETURNING parked
@@ -79,18 +80,18 @@ RECORD_FAILURE = text(
 )
 PARK_UNDECLARED = text(
     """
-    UPDATE durable_timers SET parked = true, error = 'this release has no command named ' || command
+    UPDATE dockyard.durable_timers SET parked = true, error = 'this release has no command named ' || command
      WHERE NOT parked AND due_at < now() - make_interval(secs => :seconds) AND command <> ALL(:commands)
     """
 ).bindparams(*text_arrays("commands"))
-SELECT_UNDECLARED = text("SELECT DISTINCT command FROM durable_timers WHERE command <> ALL(:commands)").bindparams(
-    *text_arrays("commands")
-)
+SELECT_UNDECLARED = text(
+    "SELECT DISTINCT command FROM dockyard.durable_timers WHERE command <> ALL(:commands)"
+).bindparams(*text_arrays("commands"))
 TIMER_BACKLOG = text(
     """
     SELECT 'timers', coalesce(extract(epoch FROM now() - min(due_at) FILTER (WHERE NOT parked)), 0)::float8,
            count(*) FILTER (WHERE NOT parked), count(*) FILTER (WHERE parked)
-      FROM durable_timers WHERE due_at <= now()
+      FROM dockyard.durable_timers WHERE due_at <= now()
     """
 )
 

@@ -30,7 +30,7 @@ COLUMNS = f"""
 # The calls that should be making progress: a pending one is left out until its poll is due, and so is a parked step.
 IS_ACTIVE = """
     (poll_at IS NULL OR poll_at <= now()) AND NOT parked AND (kind IS NOT NULL OR (transaction_id, step) NOT IN (
-        SELECT transaction_id, step FROM external_calls WHERE call_id IS NOT NULL AND parked))
+        SELECT transaction_id, step FROM dockyard.external_calls WHERE call_id IS NOT NULL AND parked))
 """
 # The first condition is redundant. Without it, a table whose statistics say that it is empty may be read in full.
 _IN_STEPS = """
@@ -40,14 +40,14 @@ _IN_STEPS = """
 
 LOCK_STEPS = text(
     f"""
-    SELECT FROM barrier WHERE {_IN_STEPS} AND operation = 'do' ORDER BY transaction_id, step FOR UPDATE
+    SELECT FROM dockyard.barrier WHERE {_IN_STEPS} AND operation = 'do' ORDER BY transaction_id, step FOR UPDATE
     """  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # Locks the steps that have unfinished calls. Locking the calls too omits those that the step's last owner has deleted.
 LOCK_UNFINISHED = text(
     f"""
     SELECT transaction_id, step, calls.operation, pending_since, pending_message
-      FROM barrier JOIN external_calls AS calls USING (transaction_id, step)
+      FROM dockyard.barrier JOIN dockyard.external_calls AS calls USING (transaction_id, step)
      WHERE {_IN_STEPS} AND barrier.operation = 'do' ORDER BY transaction_id, step FOR UPDATE OF barrier, calls
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
@@ -55,16 +55,16 @@ LOCK_UNFINISHED = text(
 SELECT_RECORDS = text(
     f"""
     SELECT transaction_id, step, operation, result,
-           EXISTS (SELECT FROM holds WHERE (transaction_id, step) = (barrier.transaction_id, barrier.step))
-      FROM barrier WHERE {_IN_STEPS} AND inserted_by = operation
+           EXISTS (SELECT FROM dockyard.holds WHERE (transaction_id, step) = (barrier.transaction_id, barrier.step))
+      FROM dockyard.barrier WHERE {_IN_STEPS} AND inserted_by = operation
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
-SELECT_CALLS = text(f"SELECT {COLUMNS} FROM external_calls WHERE {_IN_STEPS}").bindparams(  # noqa: S608
+SELECT_CALLS = text(f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_STEPS}").bindparams(  # noqa: S608
     *text_arrays("transaction_ids", "steps")
 )
 UPSERT_CALLS = text(
     f"""
-    INSERT INTO external_calls ({_WRITTEN}, action, open_attempts)
+    INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts)
     SELECT * FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints,
                          :kinds, :arguments, :attempted, :actions, :new_attempts)
     ON CONFLICT (transaction_id, step, operation) DO UPDATE
@@ -84,31 +84,32 @@ UPSERT_CALLS = text(
 DELETE_CALLS = text(
     """
     WITH deleted AS (
-        DELETE FROM external_calls AS calls
+        DELETE FROM dockyard.external_calls AS calls
          USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
          WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
         RETURNING calls.transaction_id, calls.step, coordinator,
                   greatest(pending_until, CASE WHEN call_id IS NOT NULL THEN now() + '1 day' END) AS tell_until
     ), renewed AS (
-        UPDATE barrier SET created_at = now() FROM deleted
+        UPDATE dockyard.barrier SET created_at = now() FROM deleted
          WHERE (barrier.transaction_id, barrier.step, operation) = (deleted.transaction_id, deleted.step, 'do')
            AND tell_until IS NOT NULL
     )
-    INSERT INTO coordinator_wakes (coordinator, transaction_id, expires_at)
+    INSERT INTO dockyard.coordinator_wakes (coordinator, transaction_id, expires_at)
     SELECT coordinator, transaction_id, tell_until FROM deleted
      WHERE tell_until IS NOT NULL AND coordinator <> '' AND NOT EXISTS (
-           SELECT FROM deferred_events WHERE (transaction_id, step) = (deleted.transaction_id, deleted.step))
+           SELECT FROM dockyard.deferred_events WHERE (transaction_id, step) = (deleted.transaction_id, deleted.step))
     """
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 RELEASE_WAITING = text(
-    f"UPDATE external_calls SET leased_until = '-infinity', {FORGET_CALL_FAILURES} WHERE {_IN_STEPS} AND error <> ''"  # noqa: S608
+    f"UPDATE dockyard.external_calls SET leased_until = '-infinity', {FORGET_CALL_FAILURES}"  # noqa: S608
+    f" WHERE {_IN_STEPS} AND error <> ''"
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # For the backlog monitor: the age of the oldest unfinished call, their number, and the number of parked calls.
 CALLS_BACKLOG = text(
     f"""
     SELECT 'external calls', coalesce(extract(epoch FROM now() - min(coalesce(poll_at, created_at))), 0)::float8,
-           count(*), (SELECT count(*) FROM external_calls WHERE call_id IS NOT NULL AND parked)
-      FROM external_calls WHERE {IS_ACTIVE}
+           count(*), (SELECT count(*) FROM dockyard.external_calls WHERE call_id IS NOT NULL AND parked)
+      FROM dockyard.external_calls WHERE {IS_ACTIVE}
     """  # noqa: S608  # Only constants are interpolated.
 )
 

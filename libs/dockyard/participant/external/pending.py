@@ -33,7 +33,7 @@ POLL_SECONDS_MIN = 0.1
 # poll is at the deadline. After that, the call waits for its compensation, and is polled hourly.
 MARK_PENDING = text(
     f"""
-    UPDATE external_calls
+    UPDATE dockyard.external_calls
        SET pending_since = coalesce(pending_since, now()),
            pending_until = coalesce(pending_until, now() + make_interval(secs => :timeout_seconds)),
            pending_message = coalesce(pending_message, :message),
@@ -53,7 +53,7 @@ MARK_PENDING = text(
 )
 REFRESH = text(
     """
-    UPDATE external_calls
+    UPDATE dockyard.external_calls
        SET refreshes = refreshes + 1, poll_at = CASE WHEN poll_at > now() THEN now() ELSE poll_at END
      WHERE transaction_id = :transaction_id AND operation = 'do' AND action = :action AND :step IN ('', step)
     """
@@ -61,14 +61,16 @@ REFRESH = text(
 LEASE_DUE_WAKES = text(
     """
     WITH due AS MATERIALIZED (
-        SELECT id FROM coordinator_wakes WHERE due_at <= now() ORDER BY due_at LIMIT :limit FOR UPDATE SKIP LOCKED
+        SELECT id FROM dockyard.coordinator_wakes WHERE due_at <= now()
+         ORDER BY due_at LIMIT :limit FOR UPDATE SKIP LOCKED
     )
-    UPDATE coordinator_wakes SET due_at = now() + make_interval(secs => :seconds) WHERE id IN (SELECT id FROM due)
+    UPDATE dockyard.coordinator_wakes SET due_at = now() + make_interval(secs => :seconds)
+     WHERE id IN (SELECT id FROM due)
     RETURNING id, coordinator, transaction_id
     """
 )
 # At a pending action's deadline the coordinator repeats its command without being asked.
-DELETE_WAKES = text("DELETE FROM coordinator_wakes WHERE id = ANY(:ids) AND (:is_sent OR expires_at < now())")
+DELETE_WAKES = text("DELETE FROM dockyard.coordinator_wakes WHERE id = ANY(:ids) AND (:is_sent OR expires_at < now())")
 
 log = get_logger(__name__)
 

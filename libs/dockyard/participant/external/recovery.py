@@ -26,21 +26,21 @@ QUEUE_SIZE_MAX, WORKER_COUNT = 4096, 64
 LEASE_DUE_CALLS = text(
     f"""
     WITH due AS MATERIALIZED (
-        SELECT transaction_id, step, operation FROM external_calls AS calls
+        SELECT transaction_id, step, operation FROM dockyard.external_calls AS calls
          WHERE (poll_at <= now() OR poll_at IS NULL AND created_at < now() - make_interval(secs => :age_seconds))
            AND leased_until <= coalesce(:idle_since, now()) AND action = :action AND NOT parked
            AND (kind IS NOT NULL OR NOT EXISTS (
-                SELECT FROM external_calls WHERE (transaction_id, step) = (calls.transaction_id, calls.step)
+                SELECT FROM dockyard.external_calls WHERE (transaction_id, step) = (calls.transaction_id, calls.step)
                    AND kind IS NOT NULL AND (poll_at IS NULL OR parked)))
          ORDER BY greatest(created_at, poll_at, leased_until) LIMIT :limit FOR UPDATE SKIP LOCKED
     )
-    UPDATE external_calls SET leased_until = now() + make_interval(secs => :seconds)
+    UPDATE dockyard.external_calls SET leased_until = now() + make_interval(secs => :seconds)
      WHERE (transaction_id, step, operation) IN (SELECT * FROM due)
     RETURNING leased_until, {COLUMNS}
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(bindparam("idle_since", type_=DateTime(timezone=True)))
 END_LEASE = text(
-    "UPDATE external_calls SET leased_until = now()"
+    "UPDATE dockyard.external_calls SET leased_until = now()"
     " WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')"
 )
 SELECT_NOW = text("SELECT now()")

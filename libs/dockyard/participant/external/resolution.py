@@ -32,18 +32,19 @@ NO_EFFECT_REJECTION = to_stored(
     RejectedError("an operator found that the outside call had no effect", code="call-had-no-effect")
 )
 
-SELECT_STEP = text("SELECT action, transaction_id, step FROM external_calls WHERE call_id = :call_id")
+SELECT_STEP = text("SELECT action, transaction_id, step FROM dockyard.external_calls WHERE call_id = :call_id")
 # Locks as every attempt does: first the step, then its calls.
-LOCK_STEP = text("SELECT FROM barrier WHERE (transaction_id, step, operation) = (:id, :step, 'do') FOR UPDATE")
+LOCK_STEP = text("SELECT FROM dockyard.barrier WHERE (transaction_id, step, operation) = (:id, :step, 'do') FOR UPDATE")
 LOCK_STARTED_CALL = text(
     f"""
     SELECT open_attempts > 0 AND attempted_at > now() - make_interval(secs => :seconds), {call_table.COLUMNS}
-      FROM external_calls WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL FOR UPDATE
+      FROM dockyard.external_calls WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL FOR UPDATE
     """  # noqa: S608  # Only constants are interpolated.
 )
 RESTART_CALL = text(
     f"""
-    UPDATE external_calls SET restarts = restarts + 1, attempted = false, leased_until = now(), {FORGET_CALL_FAILURES}
+    UPDATE dockyard.external_calls
+       SET restarts = restarts + 1, attempted = false, leased_until = now(), {FORGET_CALL_FAILURES}
      WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL
     """  # noqa: S608  # Only constants are interpolated.
 )

@@ -85,13 +85,14 @@ OUTCOMES = {
 
 # The first three branches use partial indexes. The last one scans the primary key, and only if it can match.
 _SELECT_IDS = """
-    (SELECT saga_id FROM sagas WHERE status IN ('running', 'compensating') AND status = ANY(:states) AND {page})
+    (SELECT saga_id FROM dockyard.sagas
+      WHERE status IN ('running', 'compensating') AND status = ANY(:states) AND {page})
     UNION ALL
-    (SELECT saga_id FROM sagas WHERE status = 'parked' AND 'parked' = ANY(:states) AND {page})
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'parked' AND 'parked' = ANY(:states) AND {page})
     UNION ALL
-    (SELECT saga_id FROM sagas WHERE status = 'waiting' AND 'waiting' = ANY(:states) AND {page})
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'waiting' AND 'waiting' = ANY(:states) AND {page})
     UNION ALL
-    (SELECT saga_id FROM sagas WHERE status = 'ended' AND :states && ARRAY['completed', 'rejected']
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'ended' AND :states && ARRAY['completed', 'rejected']
         AND CASE outcome WHEN 'completed' THEN outcome ELSE 'rejected' END = ANY(:states) AND {page})
 """
 # By the value of `newest_first`.
@@ -105,10 +106,10 @@ SELECT_IDS = {
     )
 }
 # This scans the table, because ids with different prefixes do not sort by time. An index would slow every saga.
-SELECT_LATEST_ID = text("SELECT saga_id FROM sagas ORDER BY started_at DESC LIMIT 1")
+SELECT_LATEST_ID = text("SELECT saga_id FROM dockyard.sagas ORDER BY started_at DESC LIMIT 1")
 SELECT_SAGAS_OF_TRANSACTION = text(
     """
-    SELECT saga_id FROM sagas WHERE saga_id = :id OR (saga_id > :id || '/' AND saga_id < :id || '0')
+    SELECT saga_id FROM dockyard.sagas WHERE saga_id = :id OR (saga_id > :id || '/' AND saga_id < :id || '0')
      ORDER BY started_at
     """
 )
@@ -118,7 +119,7 @@ SELECT_SAGAS_OF_TRANSACTION = text(
 LOCK_KEY = text("SELECT pg_advisory_xact_lock(hashtext('operator_actions'), hashtext(:key))")
 INSERT_ACTION = text(
     """
-    INSERT INTO operator_actions
+    INSERT INTO dockyard.operator_actions
            (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
             evidence, outcome, rejected, at, forced, records)
     VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification,
@@ -129,7 +130,7 @@ INSERT_ACTION = text(
 
 _SELECT_ACTIONS = """
     SELECT action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at, forced,
-           records, fingerprint FROM operator_actions
+           records, fingerprint FROM dockyard.operator_actions
 """
 SELECT_ACTION_BY_KEY = text(_SELECT_ACTIONS + "WHERE idempotency_key = :key AND NOT rejected")
 SELECT_ACTIONS = text(_SELECT_ACTIONS + "WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit")
@@ -138,7 +139,7 @@ SELECT_ACTIONS_OF_TRANSACTION = text(
 )
 SELECT_SIGNALS = text(
     """
-    SELECT at, step, operator, outcome, justification FROM operator_actions
+    SELECT at, step, operator, outcome, justification FROM dockyard.operator_actions
      WHERE transaction_id = ANY(:saga_ids) AND action_type = 'signal' AND NOT rejected ORDER BY action_id LIMIT 100
     """
 ).bindparams(*text_arrays("saga_ids"))
