@@ -1,6 +1,6 @@
 """Authentication and authorisation with OAuth 2 bearer tokens (JWT), for REST and gRPC.
 
-Every route and gRPC method declares an access rule. A service with an undeclared one does not start.
+Every route, WebSocket, mount and gRPC method declares an access rule. A service with an undeclared one does not start.
 
 **REST.** Use FastAPI's `Security`. A request without a valid token gets 401, and one without the scopes 403:
 
@@ -15,7 +15,8 @@ async def list_trips(caller: Annotated[Caller, Security(authenticate)]) -> list[
 async def list_hotels() -> list[HotelOut]: ...
 ```
 
-A dependency on any other FastAPI security scheme, such as `APIKeyHeader`, also counts as a declaration. Such a scheme
+`access_rule` makes a rule of your own authentication, and `protect` gives a mount its rule. A dependency on any other
+FastAPI security scheme, such as `APIKeyHeader`, also counts as a declaration, but identifies no caller. Such a scheme
 only reads the credential: your own dependency must verify it.
 
 **gRPC.** Decorate each method, and get the caller from `current_caller`. `allow_services` can be added:

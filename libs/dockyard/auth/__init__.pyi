@@ -6,5 +6,7 @@ from .identity import OPERATOR as OPERATOR
 from .identity import OPERATOR_READ as OPERATOR_READ
 from .identity import Caller as Caller
 from .identity import current_caller as current_caller
+from .routes import access_rule as access_rule
 from .routes import anonymous as anonymous
 from .routes import authenticate as authenticate
+from .routes import protect as protect

@@ -1,18 +1,26 @@
-"""The FastAPI dependencies with which a route declares an access rule, and the check that every route does."""
+"""The FastAPI dependencies with which a route, a WebSocket or a mount declares an access rule."""
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Annotated, Any
+from weakref import WeakSet
 
-from fastapi import Depends, FastAPI, Request, Security
-from fastapi.routing import iter_route_contexts
+from fastapi import Depends, FastAPI, Response, Security, WebSocket, params
+from fastapi.requests import HTTPConnection
+from fastapi.routing import APIRoute, APIWebSocketRoute
 from fastapi.security import HTTPBearer, SecurityScopes
-from fastapi.security.base import SecurityBase
 from msgspec.structs import replace
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from dockyard.auth.identity import OPERATOR, OPERATOR_READ
 from dockyard.auth.tokens import TokenVerifier, parse_bearer
+from dockyard.errors import UnauthenticatedError
 from dockyard.runtime.caller import Caller
 from dockyard.runtime.request_context import current_request, set_request_context
+
+# Keys of the ASGI scope: the service's application, the verified `Caller`, and functions that wait for its id.
+APP_KEY, CALLER_KEY, CALLER_HOOKS_KEY = "dockyard.app", "dockyard.caller", "dockyard.caller_hooks"
+# The dependencies that `access_rule` has made.
+OWN_RULES: WeakSet[Callable[..., Any]] = WeakSet()
 
 # Describes the scheme in the OpenAPI document, which gives Swagger UI its Authorize button.
 _BEARER = HTTPBearer(
@@ -21,49 +29,154 @@ _BEARER = HTTPBearer(
     description="An OAuth 2 access token. For development, `dockyard token NAME` prints one.",
     auto_error=False,
 )
+_recording_overrides: WeakSet[Callable[..., Any]] = WeakSet()
 
 
-async def authenticate(request: Request, required: SecurityScopes, _: Annotated[object, Depends(_BEARER)]) -> Caller:
+async def authenticate(
+    connection: HTTPConnection, required: SecurityScopes, _: Annotated[object, Depends(_BEARER)]
+) -> Caller:
     """Verify a request's bearer token and return its user. Use it as `Security(authenticate, scopes=[...])`.
 
-    The token must grant all of the scopes. Without scopes, any user with a valid token is allowed.
+    The token must grant all of the scopes. Without scopes, any user with a valid token is allowed. A WebSocket can also
+    send it as the query parameter `access_token`, because a browser cannot set its headers.
 
     Raises:
         UnauthenticatedError: If the token is missing or invalid; becomes 401 with `WWW-Authenticate`.
         PermissionDeniedError: If it lacks a scope; becomes 403.
         RateLimitedError: If the user exceeds the route's default rate limit, `RATE_LIMIT_PER_10S`; becomes 429.
     """
-    caller = await identify(request)
-    if count_request := getattr(request.app.state, "count_request", None):
-        await count_request(request, caller, is_scoped=bool(required.scopes))
-    caller.require(*required.scopes)
-    return caller
+    return await _admit(connection, await identify(connection), required)
 
 
 async def anonymous() -> None:
     """Declare that anyone may call a route, without a token. Use it as `dependencies=[Security(anonymous)]`."""
 
 
-async def identify(request: Request) -> Caller:
-    """Verify a request's token, unless that has been done, and record its user in the request context."""
-    if (caller := current_request().caller) is None:
-        verifier: TokenVerifier = request.app.state.token_verifier
-        caller = await verifier.verify(parse_bearer(request.headers.getlist("authorization")))
-        set_request_context(replace(current_request(), caller=caller))
+def access_rule(find_caller: Callable[..., Any]) -> Callable[..., Awaitable[Caller]]:
+    """Turn your own authentication into an access rule, which is used like `authenticate`.
+
+    The rule checks the scopes of `Security(rule, scopes=[...])` and applies the default rate limit. Its caller is the
+    one of `current_caller`, and owns the request's idempotency key and page token.
+
+    Args:
+        find_caller: A FastAPI dependency that verifies a credential and returns a `Caller`. It raises or returns None
+            to refuse the request. Callers with the same subject are the same user, whichever rule admitted them.
+    """
+
+    async def rule(
+        connection: HTTPConnection, required: SecurityScopes, caller: Annotated[object, Depends(find_caller)]
+    ) -> Caller:
+        if caller is None:
+            raise UnauthenticatedError("the credential is missing or invalid")
+        if not isinstance(caller, Caller):
+            raise TypeError(f"an access rule must return `Caller(user_id)` or None, not {type(caller).__name__}")
+        _record(connection, caller)
+        return await _admit(connection, caller, required)
+
+    OWN_RULES.add(rule)
+    return rule
+
+
+def protect(app: ASGIApp, *dependencies: params.Depends) -> ASGIApp:
+    """Give an ASGI application an access rule, for `mount`: `protect(StaticFiles(...), Security(anonymous))`.
+
+    The dependencies run before each of its requests and WebSockets. A mounted FastAPI application needs this only if
+    its routes declare no rules themselves.
+    """
+    return ProtectedApp(app, dependencies)
+
+
+class ProtectedApp:
+    """An ASGI application behind FastAPI dependencies. See `protect`."""
+
+    def __init__(self, app: ASGIApp, dependencies: tuple[params.Depends, ...]) -> None:
+        async def serve_request() -> Response:
+            return _DelegatedResponse(app)
+
+        async def serve_websocket(websocket: WebSocket) -> None:
+            await app(websocket.scope, websocket.receive, websocket.send)
+
+        self.app = app
+        self.dependency_overrides: dict[Any, Any] = {}
+        options: dict[str, Any] = {"dependencies": dependencies, "dependency_overrides_provider": self}
+        self.route = APIRoute("/{path:path}", serve_request, **options)
+        self._websocket_route = APIWebSocketRoute("/{path:path}", serve_websocket, **options)
+
+    @property
+    def routes(self) -> list[Any]:
+        """The application's routes, in which `url_for` searches."""
+        return getattr(self.app, "routes", [])
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Run the dependencies, and then the application."""
+        self.dependency_overrides = scope["app"].dependency_overrides
+        route = scope["route"] = self.route if scope["type"] == "http" else self._websocket_route
+        await route.app(scope, receive, send)
+
+
+class _DelegatedResponse(Response):
+    """A response that another ASGI application sends."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        super().__init__()
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._app(scope, receive, send)
+
+
+def get_service_app(connection: HTTPConnection) -> FastAPI:
+    """Return the application whose state has the token verifier and the limits, also within a mounted application."""
+    app: FastAPI = connection.scope.get(APP_KEY) or connection.app
+    return app
+
+
+async def identify(connection: HTTPConnection) -> Caller:
+    """Verify a request's token, and record its user as the request's caller."""
+    headers = connection.headers.getlist("authorization")
+    if connection.scope["type"] == "websocket":
+        headers += [f"Bearer {token}" for token in connection.query_params.getlist("access_token")]
+    token = parse_bearer(headers)
+    verifier: TokenVerifier = get_service_app(connection).state.token_verifier
+    caller = await verifier.verify(token)
+    _record(connection, caller)
     return caller
 
 
-def find_undeclared_routes(app: FastAPI) -> Iterator[str]:
-    """Yield the method and path of each route that depends neither on a security scheme nor on `anonymous`."""
-    for route in iter_route_contexts(app.routes):
-        dependant = getattr(route, "dependant", None)
-        if route.path != app.openapi_url and not (dependant and _is_declared(dependant)):
-            yield " ".join([*sorted(route.methods or ()), route.path or "/"])
+def record_callers_of_overrides(overrides: MutableMapping[Callable[..., Any], Callable[..., Any]]) -> None:
+    """Wrap each dependency override of an access rule, so that the `Caller` that it returns is the request's caller."""
+    for rule, override in overrides.items():
+        if (rule is authenticate or rule in OWN_RULES) and override not in _recording_overrides:
+            overrides[rule] = _create_recording_override(override)
 
 
-def _is_declared(dependant: Any) -> bool:
-    is_rule = dependant.call is anonymous or isinstance(dependant.call, SecurityBase)
-    return is_rule or any(map(_is_declared, dependant.dependencies))
+def _create_recording_override(override: Callable[..., Any]) -> Callable[..., Any]:
+    async def record_result(connection: HTTPConnection, result: Annotated[object, Depends(override)]) -> object:
+        if isinstance(result, Caller):
+            _record(connection, result)
+            await _run_caller_hooks(connection, result)
+        return result
+
+    _recording_overrides.add(record_result)
+    return record_result
+
+
+def _record(connection: HTTPConnection, caller: Caller) -> None:
+    connection.scope[CALLER_KEY] = caller
+    set_request_context(replace(current_request(), caller=caller))
+
+
+async def _admit(connection: HTTPConnection, caller: Caller, required: SecurityScopes) -> Caller:
+    if count_request := getattr(get_service_app(connection).state, "count_request", None):
+        await count_request(connection, caller, is_scoped=bool(required.scopes))
+    await _run_caller_hooks(connection, caller)
+    caller.require(*required.scopes)
+    return caller
+
+
+async def _run_caller_hooks(connection: HTTPConnection, caller: Caller) -> None:
+    for hook in connection.scope.pop(CALLER_HOOKS_KEY, ()):
+        await hook(caller.id)
 
 
 # The rules of the framework's admin routes.

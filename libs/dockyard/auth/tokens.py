@@ -194,10 +194,10 @@ def parse_bearer(headers: Sequence[str]) -> str:
 async def open_verifier(
     settings: AuthSettings, clock: Clock, add_task: Callable[[BackgroundTask], None]
 ) -> AsyncIterator[TokenVerifier]:
-    """Create the verifier for a service's issuer, or for its development key.
+    """Create the verifier for a service's issuer, or for its development key. Without either, it accepts no token.
 
     Raises:
-        StartupError: If the settings have neither, or the development key is invalid.
+        StartupError: If the development key is invalid.
     """
     if not settings.auth_issuer:
         yield _create_development_verifier(settings.auth_development_key, clock)
@@ -207,14 +207,18 @@ async def open_verifier(
         yield TokenVerifier(TokenPolicy.from_settings(settings), keys.get, clock)
 
 
-def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:
-    if not public_key:
+def require_issuer(settings: AuthSettings) -> None:
+    """Raise `StartupError` if the settings have neither an issuer nor a development key."""
+    if not settings.auth_issuer and not settings.auth_development_key:
         raise StartupError("set AUTH_ISSUER to the URL of your identity provider; see docs/authentication.md")
+
+
+def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:
     try:
-        key = ECKey.import_key(public_key)
+        key = ECKey.import_key(public_key) if public_key else None
     except (JoseError, ValueError):
         raise StartupError("AUTH_DEVELOPMENT_KEY is not an elliptic-curve key in PEM format") from None
-    keys = {key.thumbprint(): key}
+    keys = {key.thumbprint(): key} if key else {}
 
     async def find_key(key_id: str) -> Key | None:
         return keys.get(key_id)

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from dockyard.http.normalisation import PROBE_PATHS, route_path
+from dockyard.http.matched_route import route_path
+from dockyard.http.normalisation import PROBE_PATHS
 from dockyard.http.problem_details import problem_response
 from dockyard.telemetry import metrics
 

@@ -18,11 +18,13 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
 
 from dockyard import validation
-from dockyard.auth.routes import anonymous
+from dockyard.auth.declarations import iter_endpoints
+from dockyard.auth.routes import APP_KEY, anonymous, record_callers_of_overrides
 from dockyard.errors import DockyardError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router
 from dockyard.http.limits import MAX_BODY_BYTES
-from dockyard.http.normalisation import PROBE_PATHS, RequestNormalisationMiddleware, route_path, starts_event_stream
+from dockyard.http.matched_route import get_matched_route, route_path
+from dockyard.http.normalisation import PROBE_PATHS, RequestNormalisationMiddleware, starts_event_stream
 from dockyard.http.openapi import complete_openapi
 from dockyard.http.problem_details import (
     HTTP_METHODS,
@@ -135,6 +137,14 @@ def _build_app(
     return app
 
 
+def prepare_mounted_apps(*apps: FastAPI) -> None:
+    """Let the FastAPI applications that are mounted in `apps` respond to a `DockyardError`, such as a missing token."""
+    for app in apps:
+        for endpoint in iter_endpoints(app):
+            if isinstance(endpoint.mounted_app, FastAPI):
+                endpoint.mounted_app.exception_handlers.setdefault(DockyardError, on_dockyard_error)
+
+
 class _ServiceApp(FastAPI):
     """A FastAPI application that documents its errors, and can reject a request before it is traced.
 
@@ -142,6 +152,9 @@ class _ServiceApp(FastAPI):
     """
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope[APP_KEY] = self
+        if self.dependency_overrides:
+            record_callers_of_overrides(self.dependency_overrides)
         reject = self.state.early_rejection
         if reject is not None and scope["type"] == "http" and (response := reject(scope)):
             await response(scope, receive, send)
@@ -307,7 +320,7 @@ def _loggable_path(scope: Scope) -> str:
 
 def _route_label(scope: Scope) -> str:
     """Return the request's route template as a metric label. Raw paths would make the cardinality unbounded."""
-    return getattr(scope.get("route"), "path", "unmatched")
+    return getattr(get_matched_route(scope), "path", "unmatched")
 
 
 def _method_label(scope: Scope) -> str:

@@ -11,7 +11,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.errors import OverloadedError
 from dockyard.http.connection_memory import CONNECTION_KEY, MeteredConnection
-from dockyard.http.normalisation import PROBE_PATHS, route_path
+from dockyard.http.matched_route import route_path
+from dockyard.http.normalisation import PROBE_PATHS
 from dockyard.http.problem_details import BODY_TOO_LARGE, problem_response, to_problem_response
 from dockyard.runtime.memory_budget import MIB, MemoryBudget, Reservation
 from dockyard.runtime.request_context import REQUEST_CONTEXT_EXTENSION, ClientDisconnectFlag, RequestContext

@@ -2,18 +2,13 @@
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from dockyard.http.matched_route import route_path
 from dockyard.http.problem_details import problem_response
 
 PROBE_PATHS = frozenset({"/healthz", "/readyz", "/metrics"})
 # FastAPI's `Header()` reads only the first line of a repeated header. Two different idempotency keys, once combined,
 # are not a valid key.
 _COMBINED_HEADERS = (b"prefer", b"idempotency-key")
-
-
-def route_path(scope: Scope) -> str:
-    """Return the path of a request without the `root_path` prefix of a proxy."""
-    path: str = scope["path"]
-    return path.removeprefix(scope.get("root_path", ""))
 
 
 def starts_event_stream(message: Message) -> bool:
@@ -62,7 +57,7 @@ class RequestNormalisationMiddleware:
         try:
             await self._app(get, receive, send_without_events)
         finally:
-            scope["route"] = get.get("route")
+            scope.update(get, method="HEAD")
 
 
 def _combine_repeated_headers(scope: Scope) -> None:

@@ -4,20 +4,22 @@ See docs/patterns.md and ADR 37.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Annotated
 
 from fastapi import Depends, FastAPI, Request, Response
+from fastapi.requests import HTTPConnection
 from msgspec.structs import replace
 from starlette.datastructures import Headers
 from starlette.types import Scope
 
 from dockyard import validation
-from dockyard.auth.routes import identify
-from dockyard.errors import DockyardError, OverloadedError
+from dockyard.auth.declarations import find_rules
+from dockyard.auth.routes import CALLER_HOOKS_KEY, CALLER_KEY, OWN_RULES, get_service_app, identify
+from dockyard.errors import DockyardError, OverloadedError, UnauthenticatedError
 from dockyard.http.app import idempotency_key
-from dockyard.http.normalisation import route_path
+from dockyard.http.matched_route import get_matched_route, route_path
 from dockyard.http.problem_details import IDEMPOTENCY_KEY, to_problem_response
 from dockyard.resilience.admission import AdmissionController, ReplayCheck, ReplayCheckBudget
 from dockyard.resilience.default_rate_limit import DefaultRateLimit, release_default_quota
@@ -79,27 +81,32 @@ async def use_quota(
                     headers.update(decision.released().headers)
 
 
-async def count_by_default(limit: DefaultRateLimit, request: Request, caller: Caller, *, is_scoped: bool) -> None:
+async def count_by_default(
+    limit: DefaultRateLimit, request: HTTPConnection, caller: Caller, *, is_scoped: bool
+) -> None:
     """Count a request against its route's default rate limit, once, although it may be authenticated several times."""
     if not request.scope.get(_IS_COUNTED):
         request.scope[_IS_COUNTED] = True
-        operation = f"{request.method} {request.scope['route'].path}"
+        operation = (
+            f"{request.scope.get('method', 'WEBSOCKET')} {getattr(get_matched_route(request.scope), 'path', '')}"
+        )
         await limit.count(caller, operation, is_scoped=is_scoped, is_replay=_create_replay_check(request))
 
 
-def _create_replay_check(request: Request) -> ReplayCheck | None:
+def _create_replay_check(request: HTTPConnection) -> ReplayCheck | None:
     """Return the check whether a request is a replay, or None if it has no idempotency key."""
-    return partial(_is_recorded, request) if IDEMPOTENCY_KEY in request.headers else None
+    return (
+        partial(_is_recorded, request) if isinstance(request, Request) and IDEMPOTENCY_KEY in request.headers else None
+    )
 
 
 async def _is_recorded(request: Request) -> bool:
     """Return whether a command has stored its result for the same caller, idempotency key and HTTP request."""
-    is_recorded = getattr(request.app.state, "is_request_recorded", None)
+    is_recorded = getattr(get_service_app(request).state, "is_request_recorded", None)
     header = request.headers[IDEMPOTENCY_KEY]
     if is_recorded is None or not validation.IDEMPOTENCY_KEY.is_valid(header):
         return False
-    if "authorization" in request.headers:
-        await identify(request)
+    await identify_client(request)
     key = await idempotency_key(request, header)
     return isinstance(key, ClientKey) and await is_recorded(key)
 
@@ -128,21 +135,23 @@ def install_early_rejection(app: FastAPI, operations: Collection[str], *, pass_r
     app.state.early_rejection = reject
 
 
-async def identify_client(request: Request) -> str:
-    """Return the id of a request's user, or the client's IP address if the request has no token.
+async def identify_client(request: HTTPConnection) -> str | None:
+    """Return the id of a request's caller, or else the client's IP address, which a trusted proxy may have forwarded.
 
-    Behind a trusted proxy, the address is the forwarded one.
-
-    Raises:
-        UnauthenticatedError: If the request has an invalid token.
+    Return None if an `access_rule` has yet to identify the caller.
     """
-    if "authorization" in request.headers:
-        return (await identify(request)).id
-    return request.client.host if request.client else ""
+    if CALLER_KEY not in request.scope:
+        if any(rule in OWN_RULES for rule in find_rules(get_matched_route(request.scope))):
+            return None
+        with suppress(UnauthenticatedError):  # The route's access rule decides whether it needs a valid token.
+            await identify(request)
+    caller: Caller | None = request.scope.get(CALLER_KEY)
+    address = request.client.host if request.client else ""
+    return caller.id if caller else address
 
 
 def rate_limit(
-    policy: RateLimit | Callable[[], RateLimit], *, key: Callable[..., Awaitable[str] | str] = identify_client
+    policy: RateLimit | Callable[[], RateLimit], *, key: Callable[..., Awaitable[str | None] | str] = identify_client
 ) -> Dependency:
     """Create a FastAPI dependency that rate-limits each client and reports its quota in `RateLimit` headers.
 
@@ -159,8 +168,8 @@ def rate_limit(
     Args:
         policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
             A function is called for each request, so it can read the service's settings.
-        key: A dependency that returns the identity to limit by. Defaults to `Caller.id` of the token's user, or
-            to the client's IP address if the request has no token.
+        key: A dependency that returns the identity to limit by. Defaults to `Caller.id` of the request's caller, or
+            to the client's IP address if it has none.
 
     Raises:
         ValueError: The policy cannot be parsed.
@@ -168,21 +177,29 @@ def rate_limit(
     """
     parsed = RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy
 
-    async def count_request(request: Request, client: Annotated[str, Depends(key)]) -> AsyncIterator[dict[str, str]]:
-        current = parsed() if callable(parsed) else parsed
-        async with use_quota(request.app, current, client, _create_replay_check(request)) as headers:
-            yield headers
+    async def count_request(
+        request: HTTPConnection, response: Response, client: Annotated[str | None, Depends(key)]
+    ) -> AsyncIterator[None]:
+        async def count(client: str) -> None:
+            current = parsed() if callable(parsed) else parsed
+            quota = use_quota(get_service_app(request), current, client, _create_replay_check(request))
+            response.headers.update(await stack.enter_async_context(quota))
+
+        async with AsyncExitStack() as stack:
+            if client is None and key is identify_client:
+                request.scope.setdefault(CALLER_HOOKS_KEY, []).append(count)
+            else:
+                await count(str(client))
+            yield
 
     # With this scope, a replay has its quota back before the response is sent.
-    async def limit_rate(
-        response: Response, headers: Annotated[dict[str, str], Depends(count_request, scope="function")]
-    ) -> None:
-        response.headers.update(headers)
+    async def limit_rate(_: Annotated[None, Depends(count_request, scope="function")]) -> None:
+        pass
 
     return limit_rate
 
 
-async def admit(request: Request) -> AsyncIterator[None]:
+async def admit(request: HTTPConnection) -> AsyncIterator[None]:
     """Hold a slot of the service's adaptive concurrency limit while a request runs. Use it as `Depends(admit)`.
 
     Requests queue briefly if no slot is free. By default, at most 256 are in flight or queued, and the limit shrinks if
@@ -194,7 +211,7 @@ async def admit(request: Request) -> AsyncIterator[None]:
     Raises:
         OverloadedError: If the service has no capacity; becomes 429 with ``Retry-After``.
     """
-    async with get_admission_controller(request.app).slot(_create_replay_check(request)):
+    async with get_admission_controller(get_service_app(request)).slot(_create_replay_check(request)):
         yield
 
 
@@ -208,10 +225,11 @@ def priority(level: Priority) -> Dependency:
         OverloadedError: At request time, if the request is sheddable and the application's controller is overloaded.
     """
 
-    async def set_priority(request: Request) -> None:
+    async def set_priority(request: HTTPConnection) -> None:
         if current_request().priority is not Priority.SHEDDABLE:
             set_request_context(replace(current_request(), priority=level))
-        controller: AdmissionController | None = getattr(request.app.state, "admission_controller", None)
+        state = get_service_app(request).state
+        controller: AdmissionController | None = getattr(state, "admission_controller", None)
         if current_request().priority is Priority.SHEDDABLE and controller is not None and controller.is_overloaded:
             raise OverloadedError("the service is overloaded and rejects low-priority requests; retry later")
 

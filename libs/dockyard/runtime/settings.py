@@ -134,7 +134,8 @@ class AuthSettings(Settings):
     auth_issuer: str = Field(
         default="",
         description="URL of the OpenID Connect provider, exactly as in the tokens' `iss` claim. Required unless there"
-        " is a development key. See [Authentication](authentication.md).",
+        " is a development key, or the service has only its own authentication. See"
+        " [Authentication](authentication.md).",
     )
     auth_development_key: str = Field(
         default="",

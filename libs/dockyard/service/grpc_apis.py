@@ -44,6 +44,11 @@ class GrpcApis:
         """Yield the name of each method that does not declare an access rule."""
         return find_undeclared_methods(self._all_rules)
 
+    @property
+    def allows_users(self) -> bool:
+        """True if a method admits users with a token."""
+        return any(rule.user_scopes is not None for rule in self._all_rules.values())
+
     def create_public_server(self) -> ServerWithHealth:
         """Create the server of the public port, which authenticates users."""
         served = [item for item, rules in self._rules.items() if any(rule.allows_clients for rule in rules.values())]

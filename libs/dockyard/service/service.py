@@ -14,8 +14,9 @@ from fastapi import APIRouter
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard.auth.routes import OPERATORS, find_undeclared_routes
-from dockyard.auth.tokens import open_verifier
+from dockyard.auth.declarations import has_only_own_authentication, require_access_rules
+from dockyard.auth.routes import OPERATORS
+from dockyard.auth.tokens import open_verifier, require_issuer
 from dockyard.choreography.admin import ChoreographySource
 from dockyard.choreography.declarations import Rule, get_publications
 from dockyard.choreography.runner import RuleRunner
@@ -35,7 +36,7 @@ from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.repository import Repository
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.signatures import check_handler, name_of
-from dockyard.http.app import create_admin_app, create_app, init_request_metrics
+from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_mounted_apps
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letters_http import dead_letter_router
@@ -820,12 +821,12 @@ class Service(Generic[S]):
             open_verifier(context.settings, context.clock, context.add_task)
         )
         self.app.state.token_verifier = self.admin_app.state.token_verifier = verifier
-        if routes := [*find_undeclared_routes(self.app), *find_undeclared_routes(self.admin_app)]:
-            raise StartupError(
-                f"there is no access rule for {', '.join(routes)}:"
-                " add the dependency `Security(authenticate, scopes=[...])` or `Security(anonymous)` from dockyard.auth"
-            )
-        if methods := [*context.get(self._create_grpc_apis).find_undeclared()]:
+        require_access_rules(self.app, self.admin_app)
+        prepare_mounted_apps(self.app, self.admin_app)
+        grpc_apis = context.get(self._create_grpc_apis)
+        if grpc_apis.allows_users or not has_only_own_authentication(self.app):
+            require_issuer(context.settings)
+        if methods := [*grpc_apis.find_undeclared()]:
             raise StartupError(
                 f"there is no access rule for {', '.join(methods)}:"
                 " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"

@@ -9,7 +9,7 @@ from pkgutil import resolve_name
 
 import httpx
 
-from dockyard.auth.tokens import open_verifier
+from dockyard.auth.tokens import open_verifier, require_issuer
 from dockyard.errors import StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime.clock import Clock, SystemClock
@@ -61,6 +61,7 @@ async def open_console(system: System, home: Path, settings: ConsoleSettings, jo
     development = platform if platform and platform.has_development_key and not settings.auth_issuer else None
     if development:
         settings = settings.model_copy(update={"auth_development_key": development.issuer.public_key})
+    require_issuer(settings)
     playground_name = system.load_plugin().playground if development else ""
     playground = resolve_name(playground_name) if playground_name else None
     faults: dict[str, str] = {}

@@ -131,7 +131,7 @@ async def test_rate_limit_counts_per_user_or_else_per_address(client: httpx.Asyn
 
     statuses = [(await client.get("/limited", headers=headers)).status_code for headers in senders]
 
-    assert statuses == [200, 429, 200, 200, 429, 401]
+    assert statuses == [200, 429, 200, 200, 429, 429]
 
 
 async def test_caller_does_not_leak_into_the_next_request_of_a_connection(client: httpx.AsyncClient) -> None:

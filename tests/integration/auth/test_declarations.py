@@ -1,15 +1,17 @@
 """Tests that a service does not start while one of its routes or gRPC methods has no access rule."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Annotated, Any
 
 import pytest
 from fastapi import APIRouter, Depends, FastAPI, Security
 from fastapi.security import APIKeyHeader
+from fastapi.staticfiles import StaticFiles
 from starlette.responses import Response
 
 from dockyard import Service
-from dockyard.auth import Caller, allow_anyone, allow_users, anonymous, authenticate
+from dockyard.auth import Caller, access_rule, allow_anyone, allow_users, anonymous, authenticate, protect
 from dockyard.db import migrate
 from dockyard.errors import StartupError
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE
@@ -36,6 +38,12 @@ def include_nested_router(service: Service[Any]) -> None:
     service.app.include_router(outer)
 
 
+def mount_application(service: Service[Any]) -> None:
+    mounted = FastAPI()
+    mounted.get("/lamps")(list_lamps)
+    service.app.mount("/v2", mounted)
+
+
 def declare_only_get(service: Service[Any]) -> None:
     service.app.get("/lamps", dependencies=[Security(anonymous)])(list_lamps)
     service.app.delete("/lamps")(list_lamps)
@@ -51,8 +59,10 @@ UNDECLARED: dict[str, tuple[Callable[[Service[Any]], object], str]] = {
         "GET /lamps",
     ),
     "Starlette route": (lambda service: service.app.add_route("/lamps", lambda _: Response()), "GET HEAD /lamps"),
-    "WebSocket": (lambda service: service.app.websocket("/lamps")(list_lamps), "/lamps"),
-    "mount": (lambda service: service.app.mount("/lamps", FastAPI()), "/lamps"),
+    "WebSocket": (lambda service: service.app.websocket("/lamps")(list_lamps), "the WebSocket /lamps"),
+    "mount": (lambda service: service.app.mount("/lamps", StaticFiles()), "the mount /lamps"),
+    "mount without a rule": (lambda service: service.app.mount("/", protect(StaticFiles())), "the mount /"),
+    "mounted application": (mount_application, "GET /v2/lamps"),
     "admin app": (lambda service: service.admin_app.post("/lamps")(list_lamps), "POST /lamps"),
 }
 
@@ -63,8 +73,9 @@ async def test_undeclared_route_stops_the_startup(
 ) -> None:
     service = Service("lamps")
     add_route(service)
+    remedy = "mount `protect" if "mount" in name else "a Starlette route" if "HEAD" in name else "add the dependency"
 
-    with pytest.raises(StartupError, match=f"there is no access rule for {name}: add the dependency"):
+    with pytest.raises(StartupError, match=f"there is no access rule for {name}: {remedy}"):
         async with run_service(service, url):
             pass
 
@@ -85,6 +96,19 @@ async def test_rule_can_come_from_a_router_a_dependency_or_another_scheme(url: s
         responses = [await lamps.http.get(path) for path in ("/router", "/dependency", "/key", "/anonymous")]
 
     assert [response.status_code for response in responses] == [401, 401, 401, 200]
+
+
+@pytest.mark.parametrize("other_rule", [anonymous, authenticate])
+async def test_only_a_service_that_verifies_tokens_needs_an_issuer(url: str, other_rule: Callable[..., Any]) -> None:
+    service = Service("lamps")
+    service.erasure()  # An action adds a route for operators.
+    service.app.get("/own", dependencies=[Security(access_rule(lambda: Caller("ada")))])(list_lamps)
+    service.app.get("/other", dependencies=[Security(other_rule)])(list_lamps)
+
+    with pytest.raises(StartupError, match="set AUTH_ISSUER") if other_rule is authenticate else nullcontext():
+        async with run_service(service, url, auth_development_key="") as lamps:
+            assert (await lamps.http.get("/own")).status_code == 200
+            assert (await lamps.admin_http.get("/v1/timers")).status_code == 401
 
 
 class WithInheritedMethod(coordination_pb2_grpc.CoordinatorServiceServicer):

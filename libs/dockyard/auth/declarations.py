@@ -1,0 +1,93 @@
+"""The startup check that every route, WebSocket and mount of an application declares an access rule."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from fastapi import APIRouter, FastAPI
+from fastapi.routing import RouteContext, iter_route_contexts
+from fastapi.security.base import SecurityBase
+from starlette.routing import Host, Mount, WebSocketRoute
+
+from dockyard.auth.routes import OWN_RULES, READING_OPERATORS, ProtectedApp, anonymous, authenticate
+from dockyard.errors import StartupError
+
+_ADD_DEPENDENCY = (
+    "add the dependency `Security(authenticate, scopes=[...])` or `Security(anonymous)` from dockyard.auth,"
+    " or decorate your own dependency with `access_rule`"
+)
+_PROTECT = "mount `protect(app, Security(anonymous))` from dockyard.auth, or pass it another rule"
+_USE_FASTAPI = "a Starlette route has no dependencies, so declare it with `add_api_route` or `add_api_websocket_route`"
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """A route, WebSocket or mount, with its access rules and those of the mounts above it."""
+
+    name: str
+    rules: list[Any]
+    remedy: str
+    route: RouteContext
+    mounted_app: object = None
+
+
+def iter_endpoints(app: FastAPI | APIRouter, prefix: str = "", inherited: Iterable[Any] = ()) -> Iterator[Endpoint]:
+    """Yield the endpoints of an application and of the FastAPI applications in it, except FastAPI's documentation."""
+    pages = ("openapi_url", "docs_url", "redoc_url", "swagger_ui_oauth2_redirect_url")
+    for route in iter_route_contexts(app.routes):
+        path, rules = prefix + (route.path or ""), [*inherited, *find_rules(route)]
+        if isinstance(route.original_route, Mount | Host):
+            mounted = route.app.app if isinstance(route.app, ProtectedApp) else route.app
+            if isinstance(mounted, FastAPI | APIRouter):
+                yield from iter_endpoints(mounted, path, rules)
+                rules = rules or [anonymous]  # Its routes are checked one by one.
+            yield Endpoint(f"the mount {path or '/'}", rules, _PROTECT, route, mounted)
+        elif hasattr(route, "dependant"):
+            yield Endpoint(_describe(route, path), rules, _ADD_DEPENDENCY, route)
+        elif route.path not in [getattr(app, page, None) for page in pages]:
+            yield Endpoint(_describe(route, path), rules, _USE_FASTAPI, route)
+
+
+def find_rules(route: Any) -> list[Any]:
+    """Return the access rules and the security schemes on which a route or a mount depends."""
+    if isinstance(getattr(route, "app", None), ProtectedApp):
+        route = route.app.route
+    return list(_iter_rules(route.dependant)) if hasattr(route, "dependant") else []
+
+
+def require_access_rules(*apps: FastAPI) -> None:
+    """Raise `StartupError`, with the remedy for each kind of endpoint, if any has no access rule."""
+    names_by_remedy: dict[str, list[str]] = {}
+    for app in apps:
+        for endpoint in iter_endpoints(app):
+            if not endpoint.rules:
+                names_by_remedy.setdefault(endpoint.remedy, []).append(endpoint.name)
+    problems = [
+        f"there is no access rule for {', '.join(names)}: {remedy}" for remedy, names in names_by_remedy.items()
+    ]
+    if problems:
+        raise StartupError("; ".join(problems))
+
+
+def has_only_own_authentication(app: FastAPI) -> bool:
+    """Return whether an application authenticates its users itself, so that only operators would need an issuer."""
+    rules = [
+        rule
+        for endpoint in iter_endpoints(app)
+        if READING_OPERATORS[0] not in getattr(endpoint.route, "dependencies", ())
+        for rule in endpoint.rules
+    ]
+    return authenticate not in rules and any(rule is not anonymous for rule in rules)
+
+
+def _describe(route: RouteContext, path: str) -> str:
+    is_websocket = isinstance(route.original_route, WebSocketRoute)
+    return " ".join(["the WebSocket", path] if is_websocket else [*sorted(route.methods or ()), path])
+
+
+def _iter_rules(dependant: Any) -> Iterator[Any]:
+    call = dependant.call
+    if call is anonymous or call is authenticate or call in OWN_RULES or isinstance(call, SecurityBase):
+        yield call
+    for dependency in dependant.dependencies:
+        yield from _iter_rules(dependency)
