@@ -4,6 +4,7 @@
 image:
   repository: dockyard
   # Required, and not `latest`. It may end with a digest: 1.0.0@sha256:...
+  # Keep the quotes: without them, YAML reads 1.0 as 1, and drops leading zeros.
   tag: ""
 
 auth:
@@ -11,7 +12,7 @@ auth:
   issuer: ""
   audience: dockyard
 
-# Settings for every service, as strings and without the service's prefix, such as `LOG_LEVEL: WARNING`. Put secret ones
+# Settings for every service, without the service's prefix, such as `LOG_LEVEL: WARNING`. Put secret ones
 # into the service's Secret instead.
 settings: {}
 

@@ -1,6 +1,9 @@
 """Checks of the Helm chart's values and optional objects. The stage `manifests` runs them."""
 
+import json
+import re
 import shlex
+import shutil
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -19,6 +22,7 @@ from tests.deploy.kubernetes_manifest_checks import (
     filter_by_kind,
     pod_templates,
     rules,
+    selects,
     service_deployments,
 )
 from tests.deploy.varied_project import create_varied_project
@@ -28,6 +32,7 @@ K8S = ROOT / "k8s"
 GATEWAY = {"enabled": True, "parentRefs": [{"name": "public"}]}
 INGRESS = {"enabled": True, "tlsSecretName": "certificate"}
 CONSOLE = {"enabled": True, "url": "https://ops.example.com/console", "clientId": "ops", "existingSecret": "ops-client"}
+CHECKSUM = re.compile(r"[0-9a-f]{64}")
 PUBLIC = [service for service in SERVICES if not service.deploy.simulates]
 
 
@@ -43,6 +48,9 @@ def render(**values: Any) -> list[Manifest]:
         ({"development": {"enabled": True}}, "development.enabled and auth.issuer are both set"),
         ({"image": {}}, "image.tag is missing"),
         ({"image": {"tag": "latest"}}, "image.tag is missing or `latest`"),
+        ({"image": {"tag": 1.1}}, "image.tag is a decimal number"),
+        ({"image": {"tag": 12345678901234567890}}, "put it in quotes"),
+        ({"services": {"order": {"existingSecret": 7, "existingOwnerSecret": "7"}}}, "is the service's own Secret"),
         ({"settings": {"AUTH_DEVELOPMENT_KEY": "key"}}, "AUTH_DEVELOPMENT_KEY is not allowed"),
         ({"services": {"payment": {"settings": {"PSP_API_KEY": "key"}}}}, "put it into the Secret payment-secrets"),
         ({"services": {"order": {"env": {"DOCKYARD_ORDER_DATABASE_URL": "url"}}}}, "DATABASE_URL is secret"),
@@ -210,3 +218,88 @@ def test_a_project_without_alerts_cannot_enable_them(tmp_path: Path) -> None:
     create_varied_project(tmp_path)
     with pytest.raises(HelmError, match="the chart has no rules"):
         render_chart(tmp_path / "k8s", PRODUCTION | {"prometheusRule": {"enabled": True}})
+
+
+def values_with(number: object, flag: object, *, development: bool) -> dict[str, Any]:
+    """Return values that have `number` and `flag` wherever Kubernetes needs a string, next to its real numbers."""
+    labels = {"weight": number, "spot": flag}
+    term = {"weight": 1, "preference": {"matchExpressions": [{"key": "a", "operator": "In", "values": [number, flag]}]}}
+    peer = {"to": [{"podSelector": {"matchLabels": labels}}]}
+    common = {
+        "image": {"tag": number},
+        "settings": {"AUTH_LIMIT": number, "AUTH_SWITCH": flag},
+        "services": {"order": {"existingSecret": number, "env": labels}, "cart": {"existingOwnerSecret": number}},
+        "pod": {
+            "imagePullSecrets": [{"name": number}],
+            "nodeSelector": labels,
+            "priorityClassName": number,
+            "tolerations": [{"key": "spot", "value": flag, "tolerationSeconds": 0}],
+            "affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term]}},
+        },
+        "serviceMonitor": {"enabled": True, "labels": labels},
+        "prometheusRule": {"enabled": True, "labels": labels},
+    }
+    if development:
+        return common | {
+            "development": {"enabled": True, "seed": ["seed", number, flag]},
+            "gateway": {"enabled": True, "parentRefs": [{"name": number, "port": 443}]},
+            "console": {"url": CONSOLE["url"]},
+        }
+    return common | {
+        "auth": {"issuer": "https://login.example.com", "audience": number},
+        "console": CONSOLE | {"clientId": number, "existingSecret": number},
+        "ingress": {"enabled": True, "className": number, "tlsSecretName": number, "annotations": labels},
+        "networkPolicy": {"egress": {"issuer": peer}},
+    }
+
+
+@pytest.mark.parametrize("development", [True, False])
+@pytest.mark.parametrize("flag", [True, False])
+def test_numbers_and_booleans_stand_for_strings(development: bool, flag: bool) -> None:
+    words = render_chart(K8S, values_with("some-number", "some-flag", development=development))
+    expected = json.dumps(words).replace("some-number", "4815162").replace("some-flag", json.dumps(flag))
+    for values in ((4815162, flag), ("4815162", json.dumps(flag))):
+        manifests = render_chart(K8S, values_with(*values, development=development))
+        assert CHECKSUM.sub("", json.dumps(manifests)) == CHECKSUM.sub("", expected)
+    pod = pod_templates(words)["order"]["spec"]
+    (term,) = pod["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    assert (term["weight"], pod["tolerations"][0]["tolerationSeconds"]) == (1, 0)
+
+
+@pytest.fixture
+def umbrella(tmp_path: Path) -> Path:
+    """Return a directory whose chart depends on the shop's under an alias, and has templates with likely names."""
+    chart = tmp_path / "chart"
+    shutil.copytree(K8S / "chart", chart / "charts/dockyard")
+    dependency = {"name": "dockyard", "version": "*", "alias": "my_Shop", "condition": "my_Shop.enabled"}
+    (chart / "Chart.yaml").write_text(
+        json.dumps({"apiVersion": "v2", "name": "umbrella", "version": "1.0.0", "dependencies": [dependency]})
+    )
+    (chart / "templates").mkdir()
+    (chart / "templates/_helpers.tpl").write_text('{{ define "dockyard.image" }}other{{ end }}')
+    return tmp_path
+
+
+def test_the_chart_works_as_a_dependency(umbrella: Path) -> None:
+    values = example_values("cloudnative-pg")
+    assert render_chart(umbrella, {"my_Shop": {"enabled": False}}) == []
+    manifests = render_chart(umbrella, {"global": {"team": "shop"}, "my_Shop": values | {"enabled": True}})
+    assert service_deployments(manifests) == service_deployments(render_chart(K8S, values))
+    assert [*filter_by_kind(manifests, "ServiceMonitor", "PrometheusRule")] == ["my-shop"]
+
+
+@pytest.mark.parametrize("values", [example_values("development"), PRODUCTION, PRODUCTION | {"console": CONSOLE}])
+def test_the_policies_of_a_dependency_apply_to_all_its_pods_and_no_others(
+    umbrella: Path, values: dict[str, Any]
+) -> None:
+    def policies_of(pod: Manifest, manifests: Sequence[Manifest]) -> set[str]:
+        policies = filter_by_kind(manifests, "NetworkPolicy")
+        return {name for name, policy in policies.items() if selects(policy["spec"]["podSelector"], pod)}
+
+    alone, dependency = render_chart(K8S, values), render_chart(umbrella, {"my_Shop": values})
+    for pod in (*pod_templates(alone).values(), filter_by_kind(alone, "Pod")["helm-test"]):
+        assert policies_of(pod, dependency) == policies_of(pod, alone)
+    for side in ("ingress", "egress"):
+        assert {*allowed_edges(dependency, side)} == {*allowed_edges(alone, side)}
+    other = {"metadata": {"labels": {"app.kubernetes.io/name": "web", "app.kubernetes.io/component": "service"}}}
+    assert policies_of(other, dependency) == set()

@@ -11,7 +11,7 @@
   {{- /* Production has no target file, so the console has no database URL and no key that can sign tokens. */}}
   {{- $secret = $console.existingSecret }}
   {{- $file = "client_secret" }}
-  {{- $settings = merge $settings (include "dockyard.auth" . | fromJson) (dict "CLIENT_ID" $console.clientId "SCOPES" $console.scopes) }}
+  {{- $settings = merge $settings (include "dockyard.internal.auth" . | fromJson) (dict "CLIENT_ID" $console.clientId "SCOPES" $console.scopes) }}
   {{- $_ := set $settings "ADMIN_URLS" `{"cart": ["http://cart-admin:8125"], "inventory": ["http://inventory-admin:8123"], "order": ["http://order-admin:8121"], "payment": ["http://payment-admin:8122"], "shipping": ["http://shipping-admin:8124"]}` }}
 
   {{- if $secret }}
@@ -23,6 +23,7 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- $settings = include "dockyard.internal.quote" $settings | fromJson }}
 {{- range $key, $value := $settings }}
   {{- if not $value }}
     {{- $_ := unset $settings $key }}
@@ -38,14 +39,14 @@ spec:
     metadata: {labels: {app.kubernetes.io/name: console}}
     spec:
 {{- if $.Values.pod }}
-      {{ toYaml $.Values.pod | indent 6 | trim }}
+      {{ include "dockyard.internal.podFields" $ | indent 6 | trim }}
 {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: console
-          image: {{ include "dockyard.toolsImage" $ }}
+          image: {{ include "dockyard.internal.toolsImage" $ }}
           args: [console, serve]
           env:
             - {name: DOCKYARD_CONSOLE_HOST, value: 0.0.0.0}
@@ -75,7 +76,7 @@ spec:
 {{- if $secret }}
         - name: secrets
           secret:
-            secretName: {{ $secret }}
+            secretName: {{ include "dockyard.internal.quote" $secret }}
             # Only this file, because the Secret may have others, such as the key of the certificate authority.
             items: [{key: {{ $file }}, path: {{ $file }}}]
 {{- end }}
@@ -101,7 +102,7 @@ spec:
       ports: [{port: http}]
 {{- end }}
   egress:
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/component: service}}}]
+    - to: [{podSelector: {{ include "dockyard.internal.servicePods" $ }}}]
       ports:
         - {port: admin-http}
 {{- if $.Values.development.enabled }}
@@ -109,7 +110,7 @@ spec:
 {{- end }}
 
     {{- with and (not $.Values.development.enabled) $.Values.networkPolicy.egress.issuer }}
-    - to: {{ toJson .to }}
+    - to: {{ include "dockyard.internal.quote" .to }}
       ports:
         {{- range .ports }}
         - {port: {{ . }}}
@@ -120,7 +121,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: console-to-services}
 spec:
-  podSelector: {matchLabels: {app.kubernetes.io/component: service}}
+  podSelector: {{ include "dockyard.internal.servicePods" $ }}
   policyTypes: [Ingress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: console}}}]
@@ -138,7 +139,7 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: console}
 spec:
-  parentRefs: {{ toJson .Values.gateway.parentRefs }}
+  parentRefs: {{ include "dockyard.internal.quote" .Values.gateway.parentRefs }}
   hostnames: [{{ quote $url.hostname }}]
   rules:
     - matches: [{path: {type: PathPrefix, value: {{ $url.path | default "/" | quote }}}}]
@@ -148,12 +149,12 @@ spec:
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: console, annotations: {{ toJson .Values.ingress.annotations }}}
+metadata: {name: console, annotations: {{ include "dockyard.internal.quote" .Values.ingress.annotations }}}
 spec:
   {{- with .Values.ingress.className }}
-  ingressClassName: {{ quote . }}
+  ingressClassName: {{ include "dockyard.internal.quote" . }}
   {{- end }}
-  tls: [{hosts: [{{ quote $url.hostname }}], secretName: {{ quote .Values.ingress.tlsSecretName }}}]
+  tls: [{hosts: [{{ quote $url.hostname }}], secretName: {{ include "dockyard.internal.quote" .Values.ingress.tlsSecretName }}}]
   rules:
     - host: {{ quote $url.hostname }}
       http:

@@ -125,7 +125,7 @@ spec:
     metadata: {labels: {app.kubernetes.io/name: tools}}
     spec:
 {{- if $.Values.pod }}
-      {{ toYaml $.Values.pod | indent 6 | trim }}
+      {{ include "dockyard.internal.podFields" $ | indent 6 | trim }}
 {{- end }}
       restartPolicy: OnFailure
       automountServiceAccountToken: false
@@ -133,7 +133,7 @@ spec:
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: databases
-          image: {{ include "dockyard.toolsImage" $ }}
+          image: {{ include "dockyard.internal.toolsImage" $ }}
           args: [databases, create, /secrets]
           securityContext:
             allowPrivilegeEscalation: false
@@ -157,18 +157,18 @@ spec:
             - {name: tools, mountPath: /secrets/tools, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
-        - {name: order, secret: {secretName: {{ $.Values.services.order.existingSecret }}}}
-        - {name: order-owner, secret: {secretName: {{ $.Values.services.order.existingOwnerSecret }}, optional: true}}
-        - {name: payment, secret: {secretName: {{ $.Values.services.payment.existingSecret }}}}
-        - {name: payment-owner, secret: {secretName: {{ $.Values.services.payment.existingOwnerSecret }}, optional: true}}
-        - {name: inventory, secret: {secretName: {{ $.Values.services.inventory.existingSecret }}}}
-        - {name: inventory-owner, secret: {secretName: {{ $.Values.services.inventory.existingOwnerSecret }}, optional: true}}
-        - {name: shipping, secret: {secretName: {{ $.Values.services.shipping.existingSecret }}}}
-        - {name: shipping-owner, secret: {secretName: {{ $.Values.services.shipping.existingOwnerSecret }}, optional: true}}
-        - {name: cart, secret: {secretName: {{ $.Values.services.cart.existingSecret }}}}
-        - {name: cart-owner, secret: {secretName: {{ $.Values.services.cart.existingOwnerSecret }}, optional: true}}
-        - {name: psp, secret: {secretName: {{ $.Values.services.psp.existingSecret }}}}
-        - {name: psp-owner, secret: {secretName: {{ $.Values.services.psp.existingOwnerSecret }}, optional: true}}
+        - {name: order, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.order.existingSecret }}}}
+        - {name: order-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.order.existingOwnerSecret }}, optional: true}}
+        - {name: payment, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.payment.existingSecret }}}}
+        - {name: payment-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.payment.existingOwnerSecret }}, optional: true}}
+        - {name: inventory, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.inventory.existingSecret }}}}
+        - {name: inventory-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.inventory.existingOwnerSecret }}, optional: true}}
+        - {name: shipping, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.shipping.existingSecret }}}}
+        - {name: shipping-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.shipping.existingOwnerSecret }}, optional: true}}
+        - {name: cart, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.cart.existingSecret }}}}
+        - {name: cart-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.cart.existingOwnerSecret }}, optional: true}}
+        - {name: psp, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.psp.existingSecret }}}}
+        - {name: psp-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.psp.existingOwnerSecret }}, optional: true}}
         - {name: postgres, secret: {secretName: postgres-secrets}}
         - {name: tools, secret: {secretName: tools-secrets}}
         - {name: tmp, emptyDir: {sizeLimit: 64Mi}}

@@ -5,7 +5,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: default-deny}
 spec:
-  podSelector: {}
+  podSelector: {{ include "dockyard.internal.allPods" $ }}
   policyTypes: [Ingress, Egress]
 ---
 # Every pod may query DNS.
@@ -13,7 +13,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: allow-dns}
 spec:
-  podSelector: {}
+  podSelector: {{ include "dockyard.internal.allPods" $ }}
   policyTypes: [Egress]
   egress:
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
@@ -131,7 +131,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: observers}
 spec:
-  podSelector: {matchLabels: {app.kubernetes.io/component: service}}
+  podSelector: {{ include "dockyard.internal.servicePods" $ }}
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: observers}}}]

@@ -8,7 +8,7 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: {{ $name }}}
 spec:
-  parentRefs: {{ toJson $.Values.gateway.parentRefs }}
+  parentRefs: {{ include "dockyard.internal.quote" $.Values.gateway.parentRefs }}
   hostnames: {{ toJson $service.hosts }}
   rules: [{backendRefs: [{name: {{ $name }}, port: {{ $service.ports.http }}}]}]
 {{- end }}
@@ -18,7 +18,7 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: GRPCRoute
 metadata: {name: {{ $name }}}
 spec:
-  parentRefs: {{ toJson $.Values.gateway.parentRefs }}
+  parentRefs: {{ include "dockyard.internal.quote" $.Values.gateway.parentRefs }}
   hostnames: {{ toJson $service.grpcHosts }}
   rules: [{backendRefs: [{name: {{ $name }}, port: {{ $service.ports.grpc }}}]}]
 {{- end }}
@@ -26,12 +26,12 @@ spec:
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: {{ $name }}, annotations: {{ toJson $.Values.ingress.annotations }}}
+metadata: {name: {{ $name }}, annotations: {{ include "dockyard.internal.quote" $.Values.ingress.annotations }}}
 spec:
   {{- with $.Values.ingress.className }}
-  ingressClassName: {{ quote . }}
+  ingressClassName: {{ include "dockyard.internal.quote" . }}
   {{- end }}
-  tls: [{hosts: {{ toJson $service.hosts }}, secretName: {{ quote $.Values.ingress.tlsSecretName }}}]
+  tls: [{hosts: {{ toJson $service.hosts }}, secretName: {{ include "dockyard.internal.quote" $.Values.ingress.tlsSecretName }}}]
   rules:
     {{- range $service.hosts }}
     - host: {{ quote . }}

@@ -3,8 +3,8 @@
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: auth-settings}
-data: {{ include "dockyard.auth" . }}
-{{- range $name, $service := include "dockyard.services" . | fromJson }}
+data: {{ include "dockyard.internal.auth" . }}
+{{- range $name, $service := include "dockyard.internal.services" . | fromJson }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -44,7 +44,7 @@ spec:
 {{- end }}
     spec:
 {{- if $.Values.pod }}
-      {{ toYaml $.Values.pod | indent 6 | trim }}
+      {{ include "dockyard.internal.podFields" $ | indent 6 | trim }}
 {{- end }}
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: false
@@ -62,7 +62,7 @@ spec:
         # An init container, not a Job, so that no pod starts before its migration, in any rollout order. Concurrent
         # migrations run one at a time, and older code leaves a newer schema unchanged.
         - name: schema
-          image: {{ include "dockyard.image" $ }}
+          image: {{ include "dockyard.internal.image" $ }}
           args: [{{ $service.package }}, migrate]
           env: [{name: {{ $service.envPrefix }}DATABASE_OWNER_URL_FILE, value: /owner/database_owner_url}]
           envFrom: &settings
@@ -81,7 +81,7 @@ spec:
             - {name: schema-tmp, mountPath: /tmp}
       containers:
         - name: service
-          image: {{ include "dockyard.image" $ }}
+          image: {{ include "dockyard.internal.image" $ }}
           args: [{{ $service.package }}]
           envFrom: *settings
           ports:
@@ -102,9 +102,9 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: tmp, emptyDir: {sizeLimit: 64Mi}}
-        - {name: secrets, secret: {secretName: {{ $service.existingSecret }}}}
+        - {name: secrets, secret: {secretName: {{ include "dockyard.internal.quote" $service.existingSecret }}}}
         # Only for the migration. Without this Secret, it runs as the service's role.
-        - {name: owner, secret: {secretName: {{ $service.existingOwnerSecret }}, optional: true}}
+        - {name: owner, secret: {secretName: {{ include "dockyard.internal.quote" $service.existingOwnerSecret }}, optional: true}}
         - {name: schema-tmp, emptyDir: {sizeLimit: 64Mi}}
 ---
 apiVersion: v1

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from dockyard_cli.deployment.chart import HelmExpression, default_values, when
+from dockyard_cli.deployment.chart import HelmExpression, default_values, quote_in_chart, when
 from dockyard_cli.deployment.model import YAML_KEYWORDS, Deployment
 from dockyard_cli.local import postgres
 from dockyard_cli.system import System
@@ -112,7 +112,7 @@ def _renderer(deployment: Deployment) -> Callable[..., str]:
         trim_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.filters["yaml"] = _to_yaml_scalar
+    environment.filters.update(yaml=_to_yaml_scalar, quote_in_chart=quote_in_chart)
     environment.globals.update(
         deployment=deployment,
         extras=deployment.options.extras,

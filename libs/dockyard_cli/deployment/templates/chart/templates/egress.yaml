@@ -1,5 +1,4 @@
 {{- if and .Values.networkPolicy.enabled (not .Values.development.enabled) }}
-{{- $everyService := dict "app.kubernetes.io/component" "service" }}
 {{- $clients := dict "redis" (dict "dockyard/uses-redis" "true") "externalPeers" (dict "dockyard/has-external-peers" "true") }}
 {{- range $server, $rule := .Values.networkPolicy.egress }}
 ---
@@ -7,10 +6,14 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: to-{{ kebabcase $server }}}
 spec:
-  podSelector: {matchLabels: {{ get $clients $server | default $everyService | toJson }}}
+  {{- with get $clients $server }}
+  podSelector: {matchLabels: {{ toJson . }}}
+  {{- else }}
+  podSelector: {{ include "dockyard.internal.servicePods" $ }}
+  {{- end }}
   policyTypes: [Egress]
   egress:
-    - to: {{ toJson $rule.to }}
+    - to: {{ include "dockyard.internal.quote" $rule.to }}
       ports:
         {{- range $rule.ports }}
         - {port: {{ . }}}

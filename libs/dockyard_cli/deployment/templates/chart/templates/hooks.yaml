@@ -1,12 +1,12 @@
-{{- define "dockyard.hookPod" -}}
-{{- with .Values.pod }}{{ toYaml . }}{{ end }}
+{{- define "dockyard.internal.hookPod" -}}
+{{- if .Values.pod }}{{ include "dockyard.internal.podFields" . }}{{ end }}
 restartPolicy: Never
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
 {{- end }}
 
-{{- define "dockyard.hookContainer" -}}
+{{- define "dockyard.internal.hookContainer" -}}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 resources: {requests: {cpu: 25m, memory: 192Mi}, limits: {memory: 192Mi}}
 {{- end -}}
@@ -19,10 +19,10 @@ metadata:
   labels: {app.kubernetes.io/name: helm-hooks}
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded"}
 spec:
-  {{- include "dockyard.hookPod" . | nindent 2 }}
+  {{- include "dockyard.internal.hookPod" . | nindent 2 }}
   containers:
     - name: test
-      image: {{ include "dockyard.image" . }}
+      image: {{ include "dockyard.internal.image" . }}
       command:
         - python3
         - -c
@@ -32,10 +32,10 @@ spec:
               print(url, flush=True)
               urllib.request.urlopen(url, timeout=30)
       args:
-        {{- range $name, $service := include "dockyard.services" . | fromJson }}
+        {{- range $name, $service := include "dockyard.internal.services" . | fromJson }}
         - http://{{ $name }}:{{ $service.ports.http }}/readyz
         {{- end }}
-      {{- include "dockyard.hookContainer" . | nindent 6 }}
+      {{- include "dockyard.internal.hookContainer" . | nindent 6 }}
 {{- if and .Values.development.enabled .Values.development.seed }}
 ---
 apiVersion: batch/v1
@@ -48,13 +48,13 @@ spec:
   template:
     metadata: {labels: {app.kubernetes.io/name: helm-hooks}}
     spec:
-      {{- include "dockyard.hookPod" . | nindent 6 }}
+      {{- include "dockyard.internal.hookPod" . | nindent 6 }}
       containers:
         - name: seed
-          image: {{ include "dockyard.toolsImage" . }}
-          args: {{ toJson .Values.development.seed }}
+          image: {{ include "dockyard.internal.toolsImage" . }}
+          args: {{ include "dockyard.internal.quote" .Values.development.seed }}
           env: [{name: DOCKYARD_HOME, value: /secrets/target.json}]
-          {{- include "dockyard.hookContainer" . | nindent 10 }}
+          {{- include "dockyard.internal.hookContainer" . | nindent 10 }}
           volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}
             - {name: tmp, mountPath: /tmp}
@@ -72,14 +72,14 @@ spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: helm-hooks}}
   policyTypes: [Egress]
   egress:
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/component: service}}}]
+    - to: [{podSelector: {{ include "dockyard.internal.servicePods" . }}}]
       ports: [{port: http}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: helm-hooks-to-services}
 spec:
-  podSelector: {matchLabels: {app.kubernetes.io/component: service}}
+  podSelector: {{ include "dockyard.internal.servicePods" . }}
   policyTypes: [Ingress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: helm-hooks}}}]

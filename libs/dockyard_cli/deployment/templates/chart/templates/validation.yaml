@@ -3,6 +3,9 @@
   {{- if has .image.tag (list "" "latest") }}
     {{- fail "image.tag is missing or `latest`: set it to the version of your images, so that a rollback restores the old code" }}
   {{- end }}
+  {{- if and (kindIs "float64" .image.tag) (contains "." (toJson .image.tag)) }}
+    {{- fail "image.tag is a decimal number, which cannot tell 1.10 from 1.1: put it in quotes" }}
+  {{- end }}
   {{- if regexMatch ":[^/]*$" .image.repository }}
     {{- fail "image.repository includes a tag: move it to image.tag" }}
   {{- end }}
@@ -42,15 +45,16 @@
   {{- $hosts := compact (list (urlParse .console.url).hostname) }}
   {{- range $name, $service := .services }}
     {{- $hosts = concat $hosts $service.hosts $service.grpcHosts }}
+    {{- $secret := include "dockyard.internal.text" $service.existingSecret }}
     {{- if and $service.grpcHosts (not $service.ports.grpc) }}
       {{- fail (printf "services.%s.grpcHosts is set, but the service has no gRPC port: remove it" $name) }}
     {{- end }}
-    {{- if eq $service.existingOwnerSecret $service.existingSecret }}
+    {{- if eq (include "dockyard.internal.text" $service.existingOwnerSecret) $secret }}
       {{- fail (printf "services.%s.existingOwnerSecret is the service's own Secret: use another, because the service must not get the owner's password" $name) }}
     {{- end }}
     {{- range $key := keys $service.env }}
       {{- if hasKey $service.env (print $key "_FILE") }}
-        {{- fail (printf "services.%s.env.%s is secret: put it into the Secret %s" $name $key $service.existingSecret) }}
+        {{- fail (printf "services.%s.env.%s is secret: put it into the Secret %s" $name $key $secret) }}
       {{- end }}
     {{- end }}
     {{- range $key := keys $.Values.settings $service.settings }}
@@ -58,13 +62,13 @@
         {{- fail (printf "the setting %s is not allowed: use auth.issuer, auth.audience, development.enabled or services.NAME.hosts" $key) }}
       {{- end }}
       {{- if hasPrefix "DATABASE_OWNER_URL" $key }}
-        {{- fail (printf "the setting %s is only for the migration: put it into the Secret %s, as database_owner_url" $key $service.existingOwnerSecret) }}
+        {{- fail (printf "the setting %s is only for the migration: put it into the Secret %s, as database_owner_url" $key (include "dockyard.internal.text" $service.existingOwnerSecret)) }}
       {{- end }}
       {{- if hasPrefix "DOCKYARD_" $key }}
         {{- fail (printf "the setting %s has a prefix: remove it, because the chart adds each service's own" $key) }}
       {{- end }}
       {{- if hasKey $service.env (print $service.envPrefix $key "_FILE") }}
-        {{- fail (printf "the setting %s is secret: put it into the Secret %s, as %s" $key $service.existingSecret (lower $key)) }}
+        {{- fail (printf "the setting %s is secret: put it into the Secret %s, as %s" $key $secret (lower $key)) }}
       {{- end }}
     {{- end }}
   {{- end }}
