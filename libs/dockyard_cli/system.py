@@ -28,6 +28,7 @@ SNAPSHOT_FILE_NAME = "dockyard-contracts.json"
 # Names the file directly, so that commands work from any directory.
 FILE_ENV = "DOCKYARD_SYSTEM"
 DEFAULT_CONTRACTS = "contracts"
+NO_SERVICES = f"{FILE_NAME} declares no service yet: run `dockyard new service NAME`, or add a line `[services.NAME]`"
 FIRST_DEFAULT_PORT = 8201
 ADMIN_PORT_DISTANCE = 20
 GRPC_PORT_DISTANCE = 1000
@@ -362,8 +363,6 @@ def _convert(values: Mapping[str, Any], table: type[T], where: str) -> T:
 
 def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
     file = _convert(values, _SystemTable, "")
-    if not file.services:
-        raise ValueError("no service is declared: add a line `[services.NAME]` for each one")
     name = file.name or default_name(directory)
     _check_name(name, "name")
     sources = [(directory / source).resolve() for source in file.sources]

@@ -6,6 +6,7 @@ import re
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -63,15 +64,33 @@ def read_commands(page: str) -> list[list[str]]:
     return [re.split(r"(?<!\\)\n", block) for block in read_blocks(page, "sh")]
 
 
-@pytest.fixture(scope="module")
-def project() -> Iterator[Project]:
+@contextmanager
+def generate_project(options: str = "") -> Iterator[Project]:
     with tempfile.TemporaryDirectory(prefix="dockyard-project-") as directory:
         # Under root, PostgreSQL runs as another user, which needs permission to traverse this directory.
         Path(directory).chmod(0o711)
         project = Project(Path(directory))
-        project.run(f"{WHEEL_VENV}/bin/dockyard new project .")
+        project.run(f"{WHEEL_VENV}/bin/dockyard new project . {options}")
         yield project
         project.run(f"{WHEEL_VENV}/bin/dockyard down")
+
+
+@pytest.fixture(scope="module")
+def project() -> Iterator[Project]:
+    with generate_project() as project:
+        yield project
+
+
+def test_a_user_adds_the_first_service_to_an_empty_project() -> None:
+    with generate_project("--empty") as project:
+        ((install, *add_service),) = read_commands((project.directory / "README.md").read_text())
+        project.run(install)
+        assert " 1 skipped in " in project.run("make check test")
+        assert "run `dockyard new service NAME`" in project.run("! make up 2>&1")
+        for command in add_service:
+            project.run(command)
+        check_deployment_files(project.directory, "trips")
+        assert "skipped" not in project.run("make check test ARGS=\"-k 'not crash'\"")
 
 
 def test_a_user_runs_the_project_and_adds_services(project: Project) -> None:

@@ -53,7 +53,7 @@ def describe_system(system: System) -> dict[str, Any]:
     Raises:
         SystemFileError: If a package declares no service, or two services disagree about a topic.
     """
-    workers = min(len(system.services), os.cpu_count() or 1)
+    workers = min(len(system.services) or 1, os.cpu_count() or 1)
     with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn"), max_tasks_per_child=1) as processes:
         return build_document(system.name, processes.map(partial(_import_and_describe, system), system.services))
 

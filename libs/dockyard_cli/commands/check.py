@@ -65,7 +65,8 @@ def check(
         if not accept:
             raise
         accepted = None
-    current, migrations, declarations = _inspect_with_databases(system) if database else inspect_system(system, {})
+    inspection = _inspect_with_databases(system) if database and system.services else inspect_system(system, {})
+    current, migrations, declarations = inspection
     changes = find_changes(accepted, current) if accepted else []
     if accept:
         write_snapshot(path, current)

@@ -22,7 +22,7 @@ from dockyard_cli.options_and_output import (
     print_stderr,
 )
 from dockyard_cli.redis_rules import SENTINEL_RULES, service_rules
-from dockyard_cli.system import System
+from dockyard_cli.system import NO_SERVICES, System
 from dockyard_cli.tables import PlainTextLine
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
@@ -66,6 +66,8 @@ def generate_files(
     lines = [f"{verb} {path}" for verb, path in zip(verbs, paths, strict=True)]
     is_stale = check and bool(changes)
     lines.append("run `dockyard deploy generate`" if is_stale else "the deployment files are up to date")
+    if not system.services:
+        lines.append(NO_SERVICES)
     print_result({"stale" if check else "changed": paths}, as_json, lambda: Group(*map(PlainTextLine, lines)))
     if is_stale:
         raise typer.Exit(EXIT_FAILED)

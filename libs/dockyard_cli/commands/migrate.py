@@ -14,7 +14,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.run_migrations import find_migrations
 from dockyard_cli.local.temp_platform import temporary_platform
 from dockyard_cli.options_and_output import JsonOption, exit_codes_help, print_result, print_stderr
-from dockyard_cli.system import System
+from dockyard_cli.system import NO_SERVICES, System, SystemFileError
 
 
 def register(app: typer.Typer) -> None:
@@ -69,6 +69,8 @@ def merge(service: Annotated[str, typer.Argument(help="Name of the service.")], 
 
 def _find_system(service: str) -> System:
     system = System.find()
+    if not system.services:
+        raise SystemFileError(NO_SERVICES)
     if service not in system.services:
         raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
     return system

@@ -33,18 +33,20 @@ def project(
             metavar="PATH|URL", help="Install the framework from a path or git URL, instead of a wheel in vendor/."
         ),
     ] = "",
+    empty: Annotated[bool, typer.Option("--empty", help="Leave out the sample services.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Create a project with a coordinator, a participant, tests and deployment files.
+    """Create a project with a sample coordinator and participant, tests and deployment files.
 
     The project gets a copy of this version of the framework, as a wheel. Its README says how to run it.
     """
-    files = create_project(directory, Framework.parse(framework) if framework else Framework.vendored())
-    lines = [
-        f"created {len(files)} files in {directory}",
-        "Start the system, and then send the request that README.md shows:",
-        f"    cd {shlex.quote(str(directory))} && make up",
-    ]
+    source = Framework.parse(framework) if framework else Framework.vendored()
+    files = create_project(directory, source, samples=not empty)
+    if empty:
+        advice, command = "Install it, and then add a service as README.md shows:", "make install"
+    else:
+        advice, command = "Start the system, and then send the request that README.md shows:", "make up"
+    lines = [f"created {len(files)} files in {directory}", advice, f"    cd {shlex.quote(str(directory))} && {command}"]
     result = {"directory": str(directory.resolve()), "files": [*map(str, files)]}
     _print_lines(result, as_json, lines)
 

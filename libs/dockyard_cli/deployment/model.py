@@ -18,7 +18,7 @@ from dockyard_cli.deployment_secrets import (
     owner_directory,
 )
 from dockyard_cli.local.service_config import PORT_SETTINGS
-from dockyard_cli.system import FILE_NAME, DeployOptions, ServiceSpec, System, SystemFileError
+from dockyard_cli.system import FILE_NAME, FIRST_DEFAULT_PORT, DeployOptions, ServiceSpec, System, SystemFileError
 
 CONNECTIONS_PER_REPLICA = 16
 # For migrations, the audit and administrators.
@@ -170,7 +170,7 @@ class Deployment:
             )
             for spec in specs
         ]
-        hundred = specs[0].http_port // 100 * 100
+        hundred = min((spec.http_port for spec in specs), default=FIRST_DEFAULT_PORT) // 100 * 100
         console, prometheus, grafana = (_take_port(hundred + ending, host_ports) for ending in (0, 90, 30))
         name = system.deploy.name or system.name.replace("_", "-").rstrip("-")
         return cls(name, system.deploy, services, _networks(system, specs), console, prometheus, grafana)
@@ -261,7 +261,7 @@ def _check_deployable(system: System) -> None:
                 f"{where}: a service with `simulates` is absent from production, so it can only call and be called "
                 "through `http_peers`"
             )
-    if all(spec.deploy.simulates for spec in system.services.values()):
+    if system.services and all(spec.deploy.simulates for spec in system.services.values()):
         raise SystemFileError(f"{FILE_NAME}: every service has `simulates`, so production would be empty")
 
 

@@ -1,4 +1,4 @@
-"""Generation of a new project: a coordinator, a participant, their tests, and the files to build and deploy them."""
+"""Generation of a new project: two sample services or none, their tests, and the files to build and deploy them."""
 
 import shutil
 import sys
@@ -17,19 +17,19 @@ TEMPLATES = {
     **{name: name for name in (FILE_NAME, "README.md", "Makefile", "pyproject.toml", *REQUIREMENTS_FILES)},
     # The output of `dockyard check --accept` in a new project. A test compares them.
     SNAPSHOT_FILE_NAME: SNAPSHOT_FILE_NAME,
-    "services/invariants.py": "services/invariants.py",
     ".gitignore": "gitignore",
     ".github/workflows/ci.yml": "workflow.yml",
 }
-SERVICES = (NewService("bookings", COORDINATOR, participant="capacity"), NewService("capacity", PARTICIPANT))
+SAMPLES = (NewService("bookings", COORDINATOR, participant="capacity"), NewService("capacity", PARTICIPANT))
 
 
-def create_project(directory: Path, framework: Framework) -> list[Path]:
+def create_project(directory: Path, framework: Framework, *, samples: bool = True) -> list[Path]:
     """Write a new project, and return the paths of its files. After an error, nothing has changed.
 
     Args:
         directory: A directory that does not exist, or has only hidden entries such as `.git` and `.venv`.
         framework: Where the project gets the framework from.
+        samples: False for a project without services.
 
     Raises:
         GeneratorError: If the directory is not empty.
@@ -41,7 +41,7 @@ def create_project(directory: Path, framework: Framework) -> list[Path]:
     # The project is built elsewhere first, so that all its files are known before one is written.
     with tempfile.TemporaryDirectory(prefix="dockyard-project-") as temporary:
         staging = Path(temporary).resolve()
-        _write_project(staging, default_name(root), framework)
+        _write_project(staging, default_name(root), framework, samples=samples)
         staged = {root / path.relative_to(staging): path for path in sorted(staging.rglob("*")) if path.is_file()}
         check_absent(staged)
         with undo_on_error(staged):
@@ -51,12 +51,17 @@ def create_project(directory: Path, framework: Framework) -> list[Path]:
     return [*staged]
 
 
-def _write_project(root: Path, name: str, framework: Framework) -> None:
-    values = {"name": name, "framework": framework, "python_version": "{}.{}".format(*sys.version_info)}
-    write_files({root / path: render(f"project/{template}", **values) for path, template in TEMPLATES.items()})
+def _write_project(root: Path, name: str, framework: Framework, *, samples: bool) -> None:
+    python_version = "{}.{}".format(*sys.version_info)
+    values = {"name": name, "framework": framework, "python_version": python_version, "samples": samples}
+    # pytest and mypy fail in a project that has no test.
+    extra = "services/invariants.py" if samples else "tests/test_services.py"
+    templates = TEMPLATES | {extra: extra}
+    write_files({root / path: render(f"project/{template}", **values) for path, template in templates.items()})
+    (root / "services").mkdir(exist_ok=True)
     write_files(framework.create_files(root))
     system, source = System.load(root / FILE_NAME), root / "services"
     write_files(render_contracts_package(system, source))
-    for service in SERVICES:
+    for service in SAMPLES if samples else ():
         write_files(service.render(system, source))
     create_deployment(system)

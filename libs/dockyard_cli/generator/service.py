@@ -107,6 +107,8 @@ def choose_caller(system: System, requested: str) -> str:
     Raises:
         GeneratorError: If the requested service does not exist, or several services have `peers`.
     """
+    if requested and not system.services:
+        raise GeneratorError(f"unknown service {requested}: first run `dockyard new service {requested} --coordinator`")
     if requested and requested not in system.services:
         raise GeneratorError(f"unknown service {requested}: choose --called-by from {', '.join(system.services)}")
     callers = [requested] if requested else [name for name, service in system.services.items() if service.peers]
@@ -159,7 +161,7 @@ def _find_source(system: System, *, needs_contract: bool) -> Path:
 def _add_entry(text: str, system: System, service: NewService, caller: str) -> str:
     """Return the text of `dockyard.toml` with the new service. Comments and the ports of other services are kept."""
     document = tomlkit.parse(text)
-    services = document["services"]
+    services = document.setdefault("services", tomlkit.table(is_super_table=True))
     assert isinstance(services, dict)
     if caller:
         services[caller].setdefault("peers", []).append(service.name)

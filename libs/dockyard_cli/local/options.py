@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from dockyard_cli.client_tls import TLS_DIRECTORY_ENV
-from dockyard_cli.system import ServiceSpec, System
+from dockyard_cli.system import NO_SERVICES, ServiceSpec, System, SystemFileError
 
 POSTGRES_URL_ENV = "DOCKYARD_POSTGRES_URL"
 REDIS_URL_ENV = "DOCKYARD_REDIS_URL"
@@ -71,6 +71,10 @@ class PlatformOptions:
     entry_points: Mapping[str, Sequence[str]] = field(default_factory=dict)
     extra_caller: str = ""
     system: System = field(default_factory=System.find)
+
+    def __post_init__(self) -> None:
+        if not self.system.services:
+            raise SystemFileError(NO_SERVICES)
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str] = os.environ, system: System | None = None) -> "PlatformOptions":

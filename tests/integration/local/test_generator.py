@@ -13,12 +13,16 @@ from pathlib import Path
 import pytest
 import yaml
 
+from dockyard_cli.check.inspection import inspect_system
+from dockyard_cli.check.snapshot_file import read_snapshot
+from dockyard_cli.deployment import find_changes
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
 from dockyard_cli.generator.framework import Framework, vendor_framework
 from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
-from dockyard_cli.system import SNAPSHOT_FILE_NAME, System
+from dockyard_cli.local.options import PlatformOptions
+from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import copy_travel
@@ -82,6 +86,21 @@ def test_project_downloads_no_package_without_a_hash(pristine: Path, name: str) 
     installs = re.findall(r"pip install .*", (pristine / name).read_text())
     (framework,) = [command for command in installs if "--require-hashes" not in command]
     assert len(installs) == 2 and "--no-deps -r vendor/framework.txt" in framework
+
+
+def test_an_empty_project_has_no_samples_and_gets_its_deployment_files_with_its_first_service(tmp_path: Path) -> None:
+    create_project(tmp_path / "project", Framework.parse(GIT_URL), samples=False)
+    file = tmp_path / "project/dockyard.toml"
+    texts = [path.read_text() for path in file.parent.rglob("*") if path.is_file()]
+    assert not re.search("booking|capacity", "".join(texts), re.IGNORECASE)
+    system = System.load(file)
+    assert find_changes(system) == {}
+    assert inspect_system(system, {}).contracts == read_snapshot(file.with_name(SNAPSHOT_FILE_NAME))
+    with pytest.raises(SystemFileError, match="run `dockyard new service NAME`"):
+        PlatformOptions(system=system)
+
+    assert file.with_name("docker-compose.yml") in add_service(file, LOYALTY)
+    assert file.read_text().endswith("\n\n[services.loyalty]\n")
 
 
 def test_no_workflow_keeps_the_token_of_its_checkout(pristine: Path) -> None:

@@ -75,7 +75,6 @@ def test_callers_come_first_and_a_cycle_is_one_group(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("", "no service is declared"),
         ("[services.trips", "Expected ']'"),
         ("[service.trips]", "unknown key `service`: choose from name, sources"),
         ("[services.trips]\npeer = []", "[services.trips]: unknown key `peer`: choose from peers"),
