@@ -95,14 +95,13 @@ class Projection:
         reached = func.coalesce(func.max(CHECKPOINTS.c.sequence), 0)
         return select(reached).where(CHECKPOINTS.c.name == self.name).scalar_subquery()
 
-    def is_quarantined(self, aggregate_id: Any = None) -> ColumnElement[bool]:
+    def is_quarantined(self, aggregate_id: Any) -> ColumnElement[bool]:
         """Return a SQL expression that is true if an aggregate's rows are stale because one of its events failed.
 
         Args:
-            aggregate_id: An id, or the column that holds it. By default, any aggregate counts.
+            aggregate_id: An id, or the column that holds it.
         """
-        is_any = exists().where(QUARANTINE.c.projection == self.name)
-        return is_any if aggregate_id is None else is_any.where(QUARANTINE.c.stream_id == aggregate_id)
+        return exists().where(QUARANTINE.c.projection == self.name, QUARANTINE.c.stream_id == aggregate_id)
 
     async def rebuild(self, key: str) -> RebuildProgress:
         """Replay events into new tables for a few seconds at most, while the old tables serve queries.
