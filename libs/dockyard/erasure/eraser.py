@@ -158,8 +158,11 @@ class Eraser:
         ):
             has_more = True
             while has_more:
-                async with self._database.transaction() as connection:
-                    has_more = await search(connection)
+                try:
+                    async with self._database.transaction() as connection:
+                        has_more = await search(connection)
+                except older_data.UpcasterError as error:
+                    raise _waiting_for(f"a release whose upcasters can read {error}") from error
                 if has_more and self._context.clock.monotonic() > deadline:
                     raise _waiting_for("the search of older records to end", retry_after_seconds=1)
 

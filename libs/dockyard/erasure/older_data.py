@@ -6,7 +6,6 @@ again when a release adds a mark. A call searches one page, and returns False if
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 
 import msgspec
 from sqlalchemy import text
@@ -64,8 +63,16 @@ UPDATE_SAGAS = text(
 )
 
 
+class UpcasterError(Exception):
+    """An error raised when an older event cannot be searched. Its message names the event, and quotes no data."""
+
+
 async def search_events(connection: Connection, aggregates: Mapping[str, EventCodec]) -> bool:
-    """Give each plain value in an event a row in `personal_data`, through which it can be read as erased."""
+    """Give each plain value in an event a row in `personal_data`, through which it can be read as erased.
+
+    Raises:
+        UpcasterError: If an upcaster fails. The event may have any subject's data, so the search stays before it.
+    """
     marks = {
         f"{aggregate} {name}": marked_fields(codec.get_class(name))
         for aggregate, codec in aggregates.items()
@@ -100,11 +107,11 @@ def _find_plain_values(codec: EventCodec, stream_id: str, name: str, version: in
     found = find_values(codec.get_class(name), msgspec.json.decode(data), stream_id)
     if version >= codec.versions[name]:
         return found
-    moved = set()
-    with suppress(Exception):  # An upcaster may raise anything, and then no handler can read the event either.
-        moved = {
-            value.subject for value in find_values(codec.get_class(name), codec.upcast(name, version, data), stream_id)
-        }
+    try:
+        current = codec.upcast(name, version, data)
+    except Exception as error:  # An upcaster may raise anything.
+        raise UpcasterError(f"version {version} of {name} ({type(error).__name__})") from error
+    moved = {value.subject for value in find_values(codec.get_class(name), current, stream_id)}
     return found + [PersonalValue(subject, (), None) for subject in moved - {value.subject for value in found}]
 
 

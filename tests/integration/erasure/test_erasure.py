@@ -388,6 +388,36 @@ async def test_sagas_of_a_rollback_or_of_a_retired_version_lose_the_fields(url: 
         assert await tables_with(url, address_of(ADA)) == set(), saga_id
 
 
+@pytest.mark.usefixtures("no_cache_wait")
+async def test_an_event_whose_upcaster_fails_delays_the_erasure_and_is_searched_after_a_fix(url: str) -> None:
+    stored = """
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        VALUES ($1, 1, 'EmailChanged', '{"mail": "ada@example.com"}', '', now(), 'Member')
+    """
+    await rows(url, stored, ADA)
+
+    async def try_erase_with_an_upcaster_that_reads(key: str) -> ErasureResult | str:
+        @event("EmailChanged", version=2, upcasters={1: lambda data: {"email": data[key]}})
+        @dataclass(frozen=True)
+        class RenamedEmail:
+            email: Annotated[str | None, Personal()]
+
+        class RenamedMember(Aggregate, events=[RenamedEmail], name="Member"):
+            def apply(self, event: Any) -> None:
+                pass
+
+        club = Club()
+        club.service = Service("club")
+        club.service.repository(RenamedMember)
+        club.service.erasure()
+        async with run_service(club.service, url) as running:
+            return await RunningClub(club, running).try_erase(ADA)
+
+    waiting = "the erasure waits for a release whose upcasters can read version 1 of EmailChanged (KeyError)"
+    assert await try_erase_with_an_upcaster_that_reads("misspelt") == waiting
+    assert await try_erase_with_an_upcaster_that_reads("mail") == ErasureResult(plain_events=1)
+
+
 async def test_an_older_event_with_a_huge_subject_delays_no_erasure(url: str) -> None:
     stored = """
         INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)

@@ -6,6 +6,13 @@ ERASER, TESTS = "libs/dockyard/erasure/eraser.py", "tests/integration/erasure/te
 
 MUTANTS = (
     Mutant(
+        "the search for older data skips an event whose upcaster fails",
+        "libs/dockyard/erasure/older_data.py",
+        'raise UpcasterError(f"version {version} of {name} ({type(error).__name__})") from error',
+        "return found",
+        (f"{TESTS}::test_an_event_whose_upcaster_fails_delays_the_erasure_and_is_searched_after_a_fix",),
+    ),
+    Mutant(
         "an erasure does not wait for a projection that has read the data",
         ERASER,
         "while await connection.scalar(HAS_OLDER_TRANSACTION, erased):",
