@@ -1,6 +1,6 @@
 """The transaction that every handler receives."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, TypeVar
@@ -72,6 +72,15 @@ class Transaction:
     def connection(self) -> Connection:
         """The connection under `session`, which runs prepared `text()` statements at about half the CPU cost."""
         return self.unit.connection
+
+    @property
+    def cache(self) -> dict[Hashable, Any]:
+        """A dictionary that all calls of a group share, for example for rows that one of them has locked.
+
+        It lasts until the transaction ends, or until the writes of a call are rolled back. See `group_commit`.
+        """
+        cache: dict[Hashable, Any] = self.unit.cache.setdefault(Transaction, {})
+        return cache
 
     @property
     def now(self) -> datetime:

@@ -145,7 +145,7 @@ def is_too_large_to_wait(order: Order) -> bool:
 
 
 def _get_locked(tx: Transaction) -> dict[str, Customer]:
-    locked: dict[str, Customer] = tx.unit.cache.setdefault(Customer, {})
+    locked: dict[str, Customer] = tx.cache.setdefault(Customer, {})
     return locked
 
 

@@ -1,6 +1,7 @@
 """The saga that erases a customer: it waits for their open orders, and then calls every service. See ADR 79.
 
 No step can be compensated, so the first one is the pivot. A step that fails, or waits for 30 days, parks the saga.
+The last step may start another saga, so it is declared next to the coordinator, in saga.py.
 """
 
 from dataclasses import dataclass, replace
@@ -71,17 +72,14 @@ async def request_cart_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> N
 CARTS = ERASURE.wait("erase-carts", signal=CartOutcome, timeout=WAIT_TIMEOUT, default=CartOutcome(is_erased=False))
 
 
-@ERASURE.local()
-async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
-    """Let the customer order again, or start the saga for their next orders."""
-    from order.saga import sagas  # noqa: PLC0415  (the coordinator is declared after its sagas)
-
+async def record_progress(tx: Transaction, run: SagaRun[ErasureInput]) -> tuple[str, ErasureInput] | None:
+    """Let the customer order again, or return the id and input of the saga for their next orders."""
     if not run[CARTS].is_erased:
         raise RejectedError("the cart service did not respond; close this saga, and request the erasure again")
     erasure, ended = await tx.session.get_one(Erasure, run.input.erasure_id), run[ENDED_ORDERS]
     if ended.has_more:
         erasure.saga_id = tx.new_id(ERASURE_ID_PREFIX)
-        sagas.start(tx, ERASURE, erasure.saga_id, replace(run.input, after_order_id=ended.order_ids[-1]))
-        return
+        return erasure.saga_id, replace(run.input, after_order_id=ended.order_ids[-1])
     erasure.completed_at, erasure.plain_events = tx.now, sum(run[step].plain_events for step in ERASED)
     await tx.session.execute(update(CustomerRow).filter_by(customer_id=erasure.customer_id).values(erasure_id=None))
+    return None

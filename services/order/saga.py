@@ -16,7 +16,7 @@ from order.admin import UncoordinatedCheckouts
 from order.choreography import checkouts
 from order.customers import is_too_large_to_wait
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE, ErasableAddress, Order, OrderLine
-from order.erasure_saga import ERASURE
+from order.erasure_saga import ERASURE, ErasureInput, record_progress
 from order.service import orders, service
 from shop.actions import BOOK_SHIPMENT, CHARGE, CONFIRMATION_URL, DEDUCT_STOCK
 from shop.inventory.v1.inventory_pb2 import DeductStock
@@ -123,6 +123,12 @@ async def mark_cancelled(tx: Transaction, run: SagaRun[CancellationInput]) -> No
 @CANCELLATION.on_failure
 async def reject_cancel(tx: Transaction, run: SagaRun[CancellationInput]) -> None:
     (await tx.load(Order, run.id)).reject_cancel(run.failure.code, run.failure.message, tx.now)
+
+
+@ERASURE.local()
+async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
+    if next_saga := await record_progress(tx, run):
+        sagas.start(tx, ERASURE, *next_saga)
 
 
 sagas = service.coordinator(

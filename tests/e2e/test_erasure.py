@@ -11,6 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
+import order.saga  # noqa: F401  (it declares the last step of ERASURE)
 from dockyard.erasure.eraser import erasure_failpoints
 from dockyard.testing import RunningSystem, crash_points
 from dockyard_cli import EXIT_PENDING
