@@ -52,13 +52,13 @@ LOCK_CUSTOMERS = text(
       FROM locked
       LEFT JOIN LATERAL jsonb_each_text(open_orders) AS listed (order_id, version) ON true
       LEFT JOIN LATERAL (
-           SELECT type, recorded_at, data FROM events
+           SELECT type, recorded_at, data FROM dockyard.events
             WHERE stream_id = order_id AND stream_type = 'Order' AND events.version >= listed.version::int
             ORDER BY events.version DESC LIMIT 1) AS latest ON true
       LEFT JOIN LATERAL (
            SELECT bool_or(type = 'PaymentConfirmationRequested') AS has_waited,
                   bool_or(data->>'coordination' = 'tcc') AS is_tcc
-             FROM events WHERE stream_id = order_id AND stream_type = 'Order'
+             FROM dockyard.events WHERE stream_id = order_id AND stream_type = 'Order'
               AND latest.type IN ('OrderRejected', 'OrderCancelled')) AS failed ON true
     """
 ).bindparams(*text_arrays("customer_ids"))

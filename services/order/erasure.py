@@ -3,7 +3,7 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from sqlalchemy import func, select, text, update
+from sqlalchemy import column, func, select, text, update
 
 from dockyard import ExternalCall, NotFoundError, PendingError, Transaction
 from dockyard.auth import current_caller
@@ -40,14 +40,18 @@ POLL_INTERVAL_SECONDS = 0.25
 ORDER_CHECK_SECONDS_MIN, ORDER_CHECK_SECONDS_MAX = 5.0, 60.0
 # A confirmed order still needs its address.
 IS_OPEN = OrderRow.status.in_([OrderStatus.PENDING.value, OrderStatus.CONFIRMED.value])
-# The read model may lack such an order, or have an old status for it.
-HAS_QUARANTINED_ORDER = text(
-    """
-    SELECT EXISTS (SELECT FROM quarantined_streams JOIN events USING (stream_id)
-                    WHERE projection = :projection AND stream_type = 'Order' AND version = 1
-                      AND data->>'customer_id' = :customer_id)
-    """
+PLACED_ORDERS = (
+    text(
+        """
+        SELECT stream_id AS order_id, data->>'customer_id' AS customer_id FROM dockyard.events
+         WHERE stream_type = 'Order' AND version = 1
+        """
+    )
+    .columns(column("order_id"), column("customer_id"))
+    .subquery()
 )
+# The read model may lack such an order, or have an old status for it.
+QUARANTINED_ORDERS = select(PLACED_ORDERS.c.order_id).where(order_view.is_quarantined(PLACED_ORDERS.c.order_id))
 
 service.publishes(ERASURES)
 
@@ -137,8 +141,7 @@ async def await_open_orders(call: ExternalCall, request: ErasureInput) -> EndedO
     orders = select(OrderRow.order_id).filter_by(customer_id=request.customer_id)
     page = orders.where(OrderRow.order_id > request.after_order_id).order_by(OrderRow.order_id)
     async with service.session() as session:
-        values = {"projection": order_view.name, "customer_id": request.customer_id}
-        if await session.scalar(HAS_QUARANTINED_ORDER, values):
+        if await session.scalar(QUARANTINED_ORDERS.filter_by(customer_id=request.customer_id).limit(1)):
             raise PendingError("the read model has quarantined an order of the customer", timeout=WAIT_TIMEOUT)
         if await session.scalar(orders.where(IS_OPEN).limit(1)):
             waited = service.context.clock.now() - (await session.get_one(Erasure, request.erasure_id)).requested_at
