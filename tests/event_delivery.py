@@ -18,7 +18,7 @@ async def delivering(
     service: Service[Any], topic: Topic, *events: KeyedEvent, age_seconds: float = 0.0, traceparent: str = ""
 ) -> AsyncIterator[None]:
     """Handle `(key, event)` pairs as one batch, and commit when the block ends. A handler's error is raised."""
-    dispatcher = EventDispatcher(service.context, service._messaging.subscriptions[topic])
+    dispatcher = EventDispatcher(service.context, topic, service._messaging.subscriptions[topic])
     deliveries = []
     for number, (key, event) in enumerate(events, 1):
         codec = topic.codec(type(event))

@@ -35,6 +35,8 @@ Guarantees:
   letter, which an operator retries or skips with ``dockyard dead-letters`` or at ``/v1/messages`` on the admin port.
 * The handler continues the trace of the transaction that published the event.
 
+A handler that calls an outside system is declared with `Service.subscribe_external`, and runs at least once.
+
 A service that uses a topic needs the settings ``redis_url`` and ``redis_namespace``. ``dockyard up`` sets both.
 """
 

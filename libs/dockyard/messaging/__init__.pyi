@@ -1,1 +1,2 @@
+from .external_subscriber import Delivery as Delivery
 from .topics import Topic as Topic

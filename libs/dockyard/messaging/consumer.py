@@ -11,6 +11,7 @@ verified them. See docs/failover.md.
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from dockyard.db.connection import Connection
@@ -18,6 +19,7 @@ from dockyard.db.database import Database
 from dockyard.db.errors import translate_errors
 from dockyard.messaging.broker import BrokerSubscriber
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.external_subscriber import ExternalSubscriber
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
 from dockyard.messaging.redelivery import AfterCommit, MessageHandler, RedeliveryWorker
 from dockyard.messaging.retry_queue import RetryQueue
@@ -56,6 +58,21 @@ def consumer_failpoints(group: str) -> tuple[str, ...]:
     return (f"consumer.before-commit:{group}", f"consumer.after-commit:{group}")
 
 
+@dataclass(slots=True)
+class _Batch:
+    """The events of one transaction.
+
+    Attributes:
+        claimed: All of them, in order. The offsets advance past them.
+        handled: Those for the handler.
+        copies: Those for the queue of each external subscriber.
+    """
+
+    claimed: list[DeliveredEvent] = field(default_factory=list)
+    handled: list[DeliveredEvent] = field(default_factory=list)
+    copies: dict[ExternalSubscriber, list[DeliveredEvent]] = field(default_factory=dict)
+
+
 class Consumer:
     """One replica of a consumer group, which reads events from the broker and passes them to a handler.
 
@@ -72,6 +89,7 @@ class Consumer:
         accepts: A filter. Events for which it returns False are skipped.
         is_grouped: If true, the events of one read share a transaction. Otherwise each has its own.
         inbox_factory: Creates the group's inbox on a connection.
+        external: The external subscribers. Their events are queued with the offsets, even if the handler fails.
     """
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
@@ -86,6 +104,7 @@ class Consumer:
         accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
         is_grouped: bool = True,
         inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
+        external: Sequence[ExternalSubscriber] = (),
     ) -> None:
         group = topic.consumer_group(subscriber)
         declare_failpoints(*consumer_failpoints(group))
@@ -99,6 +118,7 @@ class Consumer:
         self._clock = clock
         self._accepts = accepts
         self._inbox_factory = inbox_factory
+        self._external = external
         self.redelivery = RedeliveryWorker(database, group, self._run_handler, clock, is_grouped=is_grouped)
         self._is_grouped = is_grouped
         # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
@@ -142,11 +162,10 @@ class Consumer:
             timeout_seconds = min(timeout_seconds, max(0.0, self._next_commit_at - self._clock.monotonic()))
         deliveries = await self._read_verified(offsets, timeout_seconds)
         ready, gaps = split_at_gaps(offsets, deliveries)
-        accepted = [delivery for delivery in ready if self._accepts(delivery)]
-        for batch in [accepted] if self._is_grouped and accepted else [[delivery] for delivery in accepted]:
+        for batch in self._form_batches(ready):
             if not await self._process(batch):
                 return len(ready)
-            self._stored_offsets |= {delivery.stream: delivery.number for delivery in batch}
+            self._stored_offsets |= {delivery.stream: delivery.number for delivery in batch.claimed}
         offsets |= {delivery.stream: delivery.number for delivery in ready}
         if gaps or self._clock.monotonic() >= self._next_commit_at:
             idle_streams = offsets.keys() - self._unverified - {delivery.stream for delivery in deliveries}
@@ -154,6 +173,22 @@ class Consumer:
                 return len(ready)
         self._read_offsets = offsets
         return len(ready)
+
+    def _form_batches(self, deliveries: Sequence[DeliveredEvent]) -> list[_Batch]:
+        """Divide the wanted events into transactions. Unless the handler is grouped, each has one event for it."""
+        batches = [_Batch()]
+        for delivery in deliveries:
+            batch = batches[-1]
+            receivers = [subscriber for subscriber in self._external if subscriber.accepts(delivery)]
+            for subscriber in receivers:
+                batch.copies.setdefault(subscriber, []).append(delivery)
+            if (is_handled := self._accepts(delivery)) or receivers:
+                batch.claimed.append(delivery)
+            if is_handled:
+                batch.handled.append(delivery)
+                if not self._is_grouped:
+                    batches.append(_Batch())
+        return [batch for batch in batches if batch.claimed]
 
     async def _load_offsets(self) -> dict[str, int]:
         async with self._database.read() as connection:
@@ -183,40 +218,50 @@ class Consumer:
         await self._clock.sleep(timeout_seconds)
         return ()
 
-    async def _claim(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> None:
-        """Mark messages as consumed, or raise `AlreadyConsumedError` if the offsets must be loaded again."""
+    async def _claim(self, connection: Connection, batch: _Batch) -> None:
+        """Mark messages as consumed, and queue those for external subscribers.
+
+        Raises:
+            AlreadyConsumedError: If the offsets must be loaded again.
+        """
         if self._database.server_id != self._server_id:
             raise AlreadyConsumedError
-        await self._inbox_factory(connection, self._group).claim(deliveries, self._stored_offsets, LOCK_TIMEOUT_MS)
+        await self._inbox_factory(connection, self._group).claim(batch.claimed, self._stored_offsets, LOCK_TIMEOUT_MS)
+        for subscriber, deliveries in batch.copies.items():
+            await RetryQueue(connection, subscriber.group).add(deliveries, error="")
 
-    async def _process(self, deliveries: Sequence[DeliveredEvent]) -> bool:
+    async def _process(self, batch: _Batch) -> bool:
         """Run the handler on received messages or queue them for retry; return False if another replica was first."""
         try:
-            with process_spans(self._group, deliveries) as traced:
+            with process_spans(self._group, batch.handled) as traced:
+                batch = replace(batch, handled=list(traced))
                 try:
-                    await self._apply_batch(traced)
+                    await self._apply_batch(batch)
                 except AlreadyConsumedError:
                     raise
                 except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
                     # If the database is unavailable this fails too, and the same messages are read again.
                     self._log_deferral(traced, error)
-                    await self._defer(traced, describe_exception(error))
+                    await self._defer(batch, describe_exception(error))
         except AlreadyConsumedError:
             return False
+        for subscriber in batch.copies:
+            subscriber.wake()
         return True
 
-    async def _apply_batch(self, deliveries: Sequence[DeliveredEvent]) -> None:
+    async def _apply_batch(self, batch: _Batch) -> None:
         """Mark received messages as consumed, and handle them or queue them for retry, in one database transaction.
 
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
         """
         async with self._database.transaction() as connection:
-            await self._claim(connection, deliveries)
-            after_commit = await self._apply_or_defer(connection, deliveries)
+            await self._claim(connection, batch)
+            after_commit = await self._apply_or_defer(connection, batch.handled) if batch.handled else None
             failpoint(f"consumer.before-commit:{self._group}")
         failpoint(f"consumer.after-commit:{self._group}")
-        after_commit()
+        if after_commit is not None:
+            after_commit()
 
     async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
         """Run the message handler in a savepoint, and move the messages to the retry queue if it fails.
@@ -261,15 +306,15 @@ class Consumer:
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
-    async def _defer(self, deliveries: Sequence[DeliveredEvent], error: str) -> None:
+    async def _defer(self, batch: _Batch, error: str) -> None:
         """Mark failed messages as consumed and add them to the retry queue, in a new database transaction.
 
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
         """
         async with self._database.transaction() as connection:
-            await self._claim(connection, deliveries)
-            await RetryQueue(connection, self._group).add(deliveries, error)
+            await self._claim(connection, batch)
+            await RetryQueue(connection, self._group).add(batch.handled, error)
         self.redelivery.wake()
 
     async def _run_handler(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:

@@ -85,7 +85,7 @@ class RedeliveryWorker:
 
     async def run_once(self) -> None:
         """Update the retry queue's metrics and retry the failed messages that are due, or wait if there are none."""
-        dead_lettered, deferred = await self._report_backlog()
+        dead_lettered, deferred = await report_backlog(self._database, self._group, self._clock)
         if not (deferred and await self.step()):
             await self._wait(POLL_INTERVAL_SECONDS if dead_lettered or deferred else EMPTY_POLL_INTERVAL_SECONDS)
 
@@ -181,15 +181,6 @@ class RedeliveryWorker:
                 "redelivery dead-lettered a message", extra={"group": self._group, "message_id": row_id}, exc_info=error
             )
 
-    async def _report_backlog(self) -> tuple[int, int]:
-        """Update the retry queue's metrics, and return the numbers of dead letters and of messages to retry."""
-        async with self._database.read() as connection:
-            dead_lettered, deferred, lag_seconds = await RetryQueue(connection, self._group).count()
-        component = f"deferred messages of {self._group}"
-        lag_registry.report_lag(component, lag_seconds, self._clock)
-        metrics.PARKED_ITEMS.labels(component).set(dead_lettered)
-        return dead_lettered, deferred
-
     async def _wait(self, poll_seconds: float) -> None:
         """Sleep until a message joins the retry queue, the next retry is due, or the poll interval has elapsed."""
         now = self._clock.monotonic()
@@ -204,3 +195,13 @@ class RedeliveryWorker:
             return
         finally:
             self._wakeup.clear()
+
+
+async def report_backlog(database: Database, group: str, clock: Clock) -> tuple[int, int]:
+    """Update a retry queue's metrics, and return the numbers of dead letters and of messages to retry."""
+    async with database.read() as connection:
+        dead_lettered, deferred, lag_seconds = await RetryQueue(connection, group).count()
+    component = f"deferred messages of {group}"
+    lag_registry.report_lag(component, lag_seconds, clock)
+    metrics.PARKED_ITEMS.labels(component).set(dead_lettered)
+    return dead_lettered, deferred

@@ -1,9 +1,11 @@
 """A service's declared topics and subscriptions, from which its relay and consumers are started."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from dockyard.core.context import ServiceContext
 from dockyard.messaging.consumer import Consumer
+from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription, watch_abandoned_queues
 from dockyard.messaging.publisher import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.stream_partitioning import published_streams, subscribed_streams
@@ -21,6 +23,7 @@ class ServiceMessaging:
         self._service = service
         self.published: list[Topic] = []
         self.subscriptions: dict[Topic, list[Subscription]] = {}
+        self.external: dict[str, ExternalSubscription] = {}
 
     def add_published(self, topic: Topic) -> None:
         """Declare a topic that the service publishes to. Raises `ValueError` if the topic does not allow it."""
@@ -35,9 +38,26 @@ class ServiceMessaging:
 
     def add_subscription(self, subscription: Subscription) -> None:
         """Declare a subscription. Raises `ValueError` if the service is not a subscriber of its topic."""
-        subscription.topic.consumer_group(self._service)
-        self._check_unique(subscription.topic)
-        self.subscriptions.setdefault(subscription.topic, []).append(subscription)
+        self._add_subscribed(subscription.topic).append(subscription)
+
+    def add_external(self, subscription: ExternalSubscription) -> None:
+        """Declare an external subscription. Raises `ValueError` as `add_subscription` does, or if its name is taken."""
+        topic = subscription.selector.topic
+        if subscription.group in self.external:
+            raise ValueError(f"topic {topic.name!r} already has an external subscriber named {subscription.name!r}")
+        self._add_subscribed(topic)
+        self.external[subscription.group] = subscription
+
+    def _add_subscribed(self, topic: Topic) -> list[Subscription]:
+        topic.consumer_group(self._service)
+        self._check_unique(topic)
+        return self.subscriptions.setdefault(topic, [])
+
+    def list_event_types(self, topic: Topic) -> Sequence[type]:
+        """Return the event types of a subscribed topic that any subscription wants."""
+        selectors = [*self.subscriptions[topic], *(item.selector for item in self.external.values())]
+        wanted = {event for selector in selectors if selector.topic is topic for event in selector.event_types}
+        return [event for event in topic.events if event in wanted]
 
     def _check_unique(self, topic: Topic) -> None:
         # Two consumers of the same group would each skip the events that only the other one handles.
@@ -50,6 +70,7 @@ class ServiceMessaging:
         Raises:
             StartupError: If the Redis server is misconfigured.
         """
+        context.add_task(partial(watch_abandoned_queues, context, self.external.keys()))
         if not (self.published or self.subscriptions):
             return
         read = {
@@ -62,7 +83,10 @@ class ServiceMessaging:
         if broker is None:
             return
         for topic, subscriptions in self.subscriptions.items():
-            dispatcher = EventDispatcher(context, subscriptions)
+            dispatcher = EventDispatcher(context, topic, subscriptions)
+            external = [
+                ExternalSubscriber(context, item) for item in self.external.values() if item.selector.topic is topic
+            ]
             consumer = Consumer(
                 context.database,
                 broker,
@@ -73,8 +97,12 @@ class ServiceMessaging:
                 accepts=dispatcher.accepts,
                 is_grouped=_is_grouped(topic, subscriptions),
                 inbox_factory=context.safeguards.inbox,
+                external=external,
             )
             context.add_task(consumer.run)
+            for subscriber in external:
+                context.add_task(subscriber.run)
+                context.on_drain(subscriber.drain)
 
 
 def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:

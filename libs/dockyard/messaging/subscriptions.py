@@ -35,8 +35,56 @@ class ReceivedEvent:
 SubscriptionHandler = Callable[[Sequence[ReceivedEvent]], Awaitable[None]]
 
 
-class Subscription:
-    """A handler for some of a topic's event types, with an optional filter.
+class KnownTypes:
+    """The names of the event types that a topic has in this release."""
+
+    def __init__(self, topic: Topic) -> None:
+        # The consumer's own marker for purged events has no type.
+        self._names = {"", *(topic.codec(event_type).name for event_type in topic.events)}
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._names
+
+    def require(self, delivery: DeliveredEvent) -> None:
+        """Raise `UnknownContractError` if only another release can know the event's type."""
+        if delivery.type not in self._names:
+            raise UnknownContractError(
+                f"topic {delivery.topic} has no event type {delivery.type} in this release;"
+                " deploy a release that lists it in the topic's `events`"
+            )
+
+
+class EventSelector:
+    """Some of a topic's event types, with an optional filter."""
+
+    def __init__(self, topic: Topic, event_types: Sequence[type], when: Callable[[Any], bool] | None) -> None:
+        self.topic = topic
+        self.event_types = tuple(event_types)
+        self._codecs = {codec.name: codec for codec in map(topic.codec, event_types)}
+        self._when = when
+
+    def accepts(self, delivery: DeliveredEvent) -> bool:
+        """Return whether the event needs a database transaction. Never raises, which would stop the consumer."""
+        try:
+            return delivery.type in self._codecs and (self._when is None or self.select(delivery) is not None)
+        except Exception:  # noqa: BLE001  # `select` raises the error again later, and the event becomes a dead letter.
+            return True
+
+    def select(self, delivery: DeliveredEvent) -> Any:
+        """Return the decoded event, or None if it has another type or the filter rejects it.
+
+        Raises:
+            InvalidRequestError: If the event is malformed.
+            UnknownContractError: If the event does not fit this release's type.
+        """
+        if (codec := self._codecs.get(delivery.type)) is None:
+            return None
+        event = codec.receive(delivery.data)
+        return event if self._when is None or self._when(event) else None
+
+
+class Subscription(EventSelector):
+    """A handler that runs in the consumer's transaction, and the events that it wants.
 
     Attributes:
         list_handlers: Returns the names of the application's handlers, each with whether it lets several events share
@@ -51,35 +99,17 @@ class Subscription:
         when: Callable[[Any], bool] | None,
         list_handlers: Callable[[], Sequence[tuple[str, bool]]],
     ) -> None:
+        super().__init__(topic, event_types, when)
         self.list_handlers = list_handlers
-        self.topic = topic
-        self.event_types = tuple(event_types)
-        self._codecs = {codec.name: codec for codec in map(topic.codec, event_types)}
         self._handler = handler
-        self._when = when
-
-    def accepts(self, delivery: DeliveredEvent) -> bool:
-        """Return whether the event needs a database transaction. Never raises, which would stop the consumer."""
-        codec = self._codecs.get(delivery.type)
-        try:
-            return codec is not None and (self._when is None or self._when(codec.receive(delivery.data)))
-        except Exception:  # noqa: BLE001  # `handle` raises the error again, and the event becomes a dead letter.
-            return True
 
     async def handle(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
-        """Decode the deliveries that this subscription wants, and pass them to its handler.
-
-        Raises:
-            InvalidRequestError: If an event is malformed.
-            UnknownContractError: If an event does not fit this release's type.
-        """
+        """Decode the deliveries that this subscription wants, and pass them to its handler. Raises as `select` does."""
         batch = []
         for delivery in deliveries:
-            if (codec := self._codecs.get(delivery.type)) is not None:
-                event = codec.receive(delivery.data)
-                if self._when is None or self._when(event):
-                    tx = Transaction(unit, delivery.subject, traceparent=delivery.traceparent)
-                    batch.append(ReceivedEvent(tx, event, delivery))
+            if (event := self.select(delivery)) is not None:
+                tx = Transaction(unit, delivery.subject, traceparent=delivery.traceparent)
+                batch.append(ReceivedEvent(tx, event, delivery))
         if batch:
             await self._handler(batch)
 
@@ -118,12 +148,10 @@ async def _run(unit: UnitOfWork, call: HandlerCall[None]) -> None:
 class EventDispatcher:
     """The message handler of one consumer group, which runs the subscriptions to a topic in one unit of work."""
 
-    def __init__(self, context: ServiceContext, subscriptions: Sequence[Subscription]) -> None:
+    def __init__(self, context: ServiceContext, topic: Topic, subscriptions: Sequence[Subscription]) -> None:
         self._context = context
         self._subscriptions = subscriptions
-        topic = subscriptions[0].topic
-        # The consumer's own marker for purged events has no type.
-        self._known_types = {"", *(topic.codec(event_type).name for event_type in topic.events)}
+        self._known_types = KnownTypes(topic)
 
     def accepts(self, delivery: DeliveredEvent) -> bool:
         """Return whether any subscription wants the event, or one of a newer release might."""
@@ -134,11 +162,7 @@ class EventDispatcher:
     async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         """Run the subscriptions in the consumer's transaction, in the order of their declaration for each event."""
         for delivery in deliveries:
-            if delivery.type not in self._known_types:
-                raise UnknownContractError(
-                    f"topic {delivery.topic} has no event type {delivery.type} in this release;"
-                    " deploy a release that lists it in the topic's `events`"
-                )
+            self._known_types.require(delivery)
         unit = UnitOfWork(self._context, connection)
         for batch in split_by_key(deliveries):
             for subscription in self._subscriptions:

@@ -40,10 +40,12 @@ from dockyard.http.app import create_admin_app, create_app, init_request_metrics
 from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letters_http import dead_letter_router
+from dockyard.messaging.external_subscriber import ExternalHandler, ExternalSubscription
 from dockyard.messaging.service_messaging import ServiceMessaging
 from dockyard.messaging.subscriptions import (
     BatchEventHandler,
     EventHandler,
+    EventSelector,
     Subscription,
     call_per_batch,
     call_per_event,
@@ -97,6 +99,7 @@ ResultT = TypeVar("ResultT")
 ActionT = TypeVar("ActionT", bound=RegisteredAction[Any, Any])
 HandlerT = TypeVar("HandlerT", bound=EventHandler)
 BatchHandlerT = TypeVar("BatchHandlerT", bound=BatchEventHandler)
+ExternalHandlerT = TypeVar("ExternalHandlerT", bound=ExternalHandler)
 
 
 class Resource(Generic[T]):
@@ -491,10 +494,7 @@ class Service(Generic[S]):
     @property
     def subscribed_events(self) -> Mapping[Topic, Sequence[type]]:
         """The event types for which the service has a handler or a choreography rule, by topic."""
-        return {
-            topic: [event for event in topic.events if any(event in item.event_types for item in subscriptions)]
-            for topic, subscriptions in self._messaging.subscriptions.items()
-        }
+        return {topic: self._messaging.list_event_types(topic) for topic in self._messaging.subscriptions}
 
     def publishes(self, *topics: Topic) -> None:
         """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.
@@ -559,6 +559,49 @@ class Service(Generic[S]):
             call = call_per_batch(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), True)]
             self._messaging.add_subscription(Subscription(topic, types, call, when, lambda: handlers))
+            return handler
+
+        return register
+
+    def subscribe_external(
+        self,
+        topic: Topic,
+        event_type: type,
+        *more_types: type,
+        name: str,
+        when: Callable[[Any], bool] | None = None,
+        timeout_seconds: float = CALL_TIMEOUT_SECONDS,
+        concurrency_max: int = 100,
+    ) -> Callable[[ExternalHandlerT], ExternalHandlerT]:
+        """Declare a handler that passes events to an outside system: `async def deliver(delivery, event)`.
+
+        It runs with no transaction open, at least once for each event, and in order for each key. `delivery` is a
+        `dockyard.messaging.Delivery`, whose `id` lets the receiver drop duplicates. Events wait in this service's
+        database, so an outage of the outside system holds back no other subscriber.
+
+        An outage is a timeout, `UnavailableError`, `InDoubtError`, `OSError`, a transport error of httpx, or
+        `raise_for_status()` for 408, 425, 429 or 5xx. It is retried with backoff, and makes a dead letter only if one
+        key fails for a day while others succeed. After five other errors, the event becomes a dead letter.
+
+        Args:
+            topic: The topic to consume. It must list this service in `subscribers`, even if the service publishes it.
+            event_type: The type of the events to deliver.
+            *more_types: Further types for the same handler.
+            name: The name of the queue, unique for the topic. Stored events carry it, so keep it across releases.
+            when: A filter. An event for which it returns False is skipped.
+            timeout_seconds: How long one call may run before it is cancelled. Defaults to 8. After a crash, the keys
+                that were in flight wait for this time and 5 seconds more.
+            concurrency_max: How many keys one replica delivers at a time.
+
+        Raises:
+            TypeError: If the handler is not async, or has other parameters.
+            ValueError: If the name is invalid or taken, or as in `subscribe`.
+        """
+
+        def register(handler: ExternalHandlerT) -> ExternalHandlerT:
+            selector = EventSelector(topic, (event_type, *more_types), when)
+            subscription = ExternalSubscription(name, selector, handler, timeout_seconds, concurrency_max)
+            self._messaging.add_external(subscription)
             return handler
 
         return register

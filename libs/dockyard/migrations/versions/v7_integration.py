@@ -11,7 +11,10 @@ SEPARATE_SCHEMA: tuple[str, ...] = ()
 EXTERNAL_STEPS: tuple[str, ...] = ()
 
 
-EXTERNAL_SUBSCRIBERS: tuple[str, ...] = ()
+# No replica may deliver the message before `leased_until`, which is the end of a call's lease or of a backoff.
+EXTERNAL_SUBSCRIBERS: tuple[str, ...] = (
+    "ALTER TABLE deferred_messages ADD COLUMN leased_until timestamptz, ADD COLUMN failing_since timestamptz",
+)
 
 
 KAFKA: tuple[str, ...] = ()

@@ -1,0 +1,289 @@
+"""Tests of `Service.subscribe_external`, in a service that subscribes to its own topic."""
+
+import asyncio
+import math
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+import pytest
+import pytest_asyncio
+
+from dockyard import Service, ServiceSettings, Topic, Transaction, UnavailableError
+from dockyard.messaging import Delivery, external_subscriber
+from dockyard.messaging.delivery_queue import DeliveryQueue, FailedDelivery, park_abandoned
+from dockyard.runtime import reported_lags
+from dockyard.telemetry.tracing import current_traceparent, parse_trace_id, restore_context, use_context
+from tests.integration.messaging.conftest import ServiceFactory
+from tests.running_service import RunningService, rows, run_service
+from tests.waiting import until
+
+
+@dataclass(frozen=True)
+class Noted:
+    number: int
+
+
+NOTES = Topic("notes", events=[Noted], publishers=["notes"], subscribers=["notes"])
+GROUP = "external:notes:export"
+
+
+class System:
+    """The database of the service, and an outside system that raises `errors[key]` or records the event."""
+
+    def __init__(self, settings: ServiceSettings) -> None:
+        self.settings = settings
+        self.errors: dict[str, Exception] = {}
+        self.attempts: list[Delivery] = []
+        self.received: dict[str, list[int]] = defaultdict(list)
+
+    async def deliver(self, delivery: Delivery, event: Noted) -> None:
+        self.attempts.append(delivery)
+        if delivery.key in self.errors:
+            raise self.errors[delivery.key]
+        self.received[delivery.key].append(event.number)
+
+    def declare(self, handler: Any = None, topic: Topic = NOTES, **options: Any) -> Service[Any]:
+        service: Service[Any] = Service("notes")
+        service.publishes(topic)
+        service.subscribe_external(topic, *topic.events, name="export", **options)(handler or self.deliver)
+        return service
+
+    def run(self, service: Service[Any], **settings: Any) -> AbstractAsyncContextManager[RunningService]:
+        redis: dict[str, Any] = self.settings.model_dump(include={"redis_url", "redis_namespace"})
+        return run_service(service, self.settings.database_url, background_tasks=True, **redis, **settings)
+
+    async def rows(self, query: str) -> list[tuple[Any, ...]]:
+        return await rows(self.settings.database_url, query)
+
+    async def wait_for(self, **expected: list[int]) -> None:
+        async def has_arrived() -> bool:
+            return all(len(self.received[key]) >= len(numbers) for key, numbers in expected.items())
+
+        await until(has_arrived)
+        assert {key: numbers for key, numbers in self.received.items() if numbers} == expected
+
+    async def wait_for_attempts(self, count: int, *keys: str) -> None:
+        async def has_tried() -> bool:
+            attempts = Counter(delivery.key for delivery in self.attempts)
+            return all(attempts[key] >= count for key in keys)
+
+        await until(has_tried)
+
+
+@pytest_asyncio.fixture
+async def system(new_service: ServiceFactory, monkeypatch: pytest.MonkeyPatch) -> System:
+    for name in ("OUTAGE_PAUSE_SECONDS", "RETRY_DELAY_SECONDS"):
+        monkeypatch.setattr(external_subscriber, name, 0.001)
+    for name in ("POLL_INTERVAL_SECONDS", "EMPTY_POLL_INTERVAL_SECONDS"):
+        monkeypatch.setattr(external_subscriber, name, 0.05)
+    monkeypatch.setattr("dockyard.messaging.relay.RECONCILE_INTERVAL_SECONDS", 0.1)
+    return System((await new_service("notes"))[1])
+
+
+async def publish(running: RunningService, **numbers_by_key: list[int]) -> None:
+    async with running.service.transaction() as tx:
+        for key, numbers in numbers_by_key.items():
+            for number in numbers:
+                tx.publish(NOTES, Noted(number), key=key)
+
+
+async def test_two_replicas_deliver_each_key_once_and_in_order(system: System) -> None:
+    in_flight: set[str] = set()
+    overlaps = []
+
+    async def deliver(delivery: Delivery, event: Noted) -> None:
+        overlaps.append(delivery.key in in_flight)
+        in_flight.add(delivery.key)
+        if event.number == 0:
+            await system.rows("SELECT 1")  # The next event could overtake a slow one.
+        await system.deliver(delivery, event)
+        in_flight.discard(delivery.key)
+
+    options: dict[str, Any] = {"concurrency_max": 4, "when": lambda event: event.number != 3}
+    async with system.run(system.declare(deliver, **options)) as one, system.run(system.declare(deliver, **options)):
+        await publish(one, **{f"k{index}": [0, 1, 2, 3, 4] for index in range(20)})
+        await system.wait_for(**{f"k{index}": [0, 1, 2, 4] for index in range(20)})
+    assert not any(overlaps)
+    assert await system.rows("SELECT * FROM deferred_messages") == []
+
+
+async def test_calls_are_bounded_hold_no_connection_and_continue_the_trace(system: System) -> None:
+    release = asyncio.Event()
+    traces: set[object] = set()
+
+    async def deliver(delivery: Delivery, event: Noted) -> None:
+        traces.update(map(parse_trace_id, (current_traceparent(), delivery.traceparent)))
+        await system.deliver(delivery, event)
+        await release.wait()
+
+    service = system.declare(deliver, concurrency_max=3, timeout_seconds=600)
+    async with system.run(service, database_pool_size=2) as running:
+        with use_context(restore_context(f"00-{'a' * 32}-{'b' * 16}-01")):
+            await publish(running, a=[1], b=[1], c=[1], d=[1])
+        await system.wait_for(a=[1], b=[1], c=[1])
+        await publish(running, a=[2])
+        await until(lambda: system.rows("SELECT FROM deferred_messages HAVING count(*) = 5"))
+        await system.wait_for(a=[1], b=[1], c=[1])
+        release.set()
+        await system.wait_for(a=[1, 2], b=[1], c=[1], d=[1])
+    assert "a" * 32 in traces
+    assert {(item.type, item.source, item.time.tzname()) for item in system.attempts} == {
+        ("Noted", "/services/notes", "UTC")
+    }
+
+
+async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
+    system: System, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", 8)
+    monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
+    monkeypatch.setattr(external_subscriber, "BACKOFF_SECONDS_MAX", 0.01)
+    unavailable = httpx.HTTPStatusError("", request=httpx.Request("POST", "/"), response=httpx.Response(502))
+    system.errors = {"a": UnavailableError("down"), "b": ConnectionRefusedError(), "c": unavailable}
+    handled = []
+
+    async def deliver(delivery: Delivery, event: Noted) -> None:
+        if system.errors and delivery.key == "hangs":
+            system.attempts.append(delivery)
+            await asyncio.Event().wait()
+        await system.deliver(delivery, event)
+
+    service = system.declare(deliver, timeout_seconds=0.05)
+
+    @service.subscribe(NOTES, Noted)
+    async def handle(tx: Transaction, event: Noted) -> None:
+        tx.after_commit(lambda: handled.append(event))
+
+    async def shows_lag() -> bool:
+        return reported_lags().get(f"deferred messages of {GROUP}", 0) > 0 == reported_lags()["consumer notes-notes"]
+
+    async with system.run(service) as running:
+        await publish(running, a=[1, 2, 3], b=[1], c=[1], hangs=[1])
+        await system.wait_for_attempts(7, "a", "b", "c", "hangs")
+        await until(lambda: system.rows("SELECT FROM outbox HAVING count(*) = 0"))
+        await until(shows_lag)
+        assert len(handled) == 6
+        assert await system.rows("SELECT DISTINCT parked, failures FROM deferred_messages") == [(False, 0)]
+        system.errors.clear()
+        await system.wait_for(a=[1, 2, 3], b=[1], c=[1], hangs=[1])
+
+
+async def test_a_poison_event_blocks_only_its_key_and_keeps_its_id_when_retried(system: System) -> None:
+    system.errors["a"] = ValueError("poison")
+    service = system.declare()
+
+    @service.subscribe(NOTES, Noted, when=lambda event: event.number == 2)
+    async def fail(tx: Transaction, event: Noted) -> None:
+        raise UnavailableError("a failing handler does not stop the external subscriber")
+
+    async with system.run(service) as running:
+        await publish(running, a=[1, 2], b=[1, 2, 3])
+        await until(lambda: system.rows("SELECT FROM deferred_messages WHERE parked"))
+        await system.wait_for(b=[1, 2, 3])
+        (letter,) = (await running.admin_http.get("/v1/messages?state=dead-lettered")).json()["messages"]
+        assert (letter["consumer_group"], letter["error"]) == (GROUP, "ValueError: poison")
+        system.errors.clear()
+        retried = await running.admin_http.post(
+            f"/v1/messages/{letter['message_id']}/retry", json={"justification": "the receiver is fixed"}
+        )
+        retried.raise_for_status()
+        await system.wait_for(a=[1, 2], b=[1, 2, 3])
+    assert [item.id for item in system.attempts if item.key == "a"][:-1] == [letter["event_id"]] * 6
+
+
+async def test_a_key_that_is_down_for_a_day_while_others_work_becomes_a_dead_letter(
+    system: System, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    system.errors["a"] = UnavailableError("down")
+    async with system.run(system.declare()) as running:
+        await publish(running, a=[1], b=[1])
+        await system.wait_for_attempts(3, "a")
+        await system.wait_for(b=[1])
+        assert await system.rows("SELECT max(failures) FROM deferred_messages") == [(0,)]
+        monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
+        await system.rows("UPDATE deferred_messages SET failures = 4")
+        await until(lambda: system.rows("SELECT FROM deferred_messages WHERE parked"))
+
+
+async def test_an_event_of_a_newer_release_waits_for_it(system: System) -> None:
+    @dataclass(frozen=True)
+    class Older:
+        number: int
+
+    old: Service[Any] = Service("notes")
+    old.publishes(old_topic := Topic("notes", events=[Older], publishers=["notes"], subscribers=["notes"]))
+    old.subscribe_external(old_topic, Older, name="export")(system.deliver)
+    publisher: Service[Any] = Service("notes")
+    publisher.publishes(NOTES)
+    async with system.run(publisher) as running, system.run(old):
+        await publish(running, a=[1])
+        await until(lambda: system.rows("SELECT FROM deferred_messages WHERE failing_since < now() AND failures = 0"))
+    await system.rows("UPDATE deferred_messages SET leased_until = NULL")
+    async with system.run(system.declare()):
+        await system.wait_for(a=[1])
+
+
+@asynccontextmanager
+async def stopped_in_a_call(system: System) -> AsyncIterator[RunningService]:
+    """Stop the service while it delivers the first of a key's two events, and run one without background tasks."""
+
+    async def hang(delivery: Delivery, event: Noted) -> None:
+        await system.deliver(delivery, event)
+        await asyncio.Event().wait()
+
+    async with system.run(system.declare(hang, timeout_seconds=600)) as running:
+        await publish(running, a=[1, 2])
+        await system.wait_for(a=[1])
+    async with run_service(Service("notes"), system.settings.database_url) as idle:
+        yield idle
+
+
+async def test_a_key_waits_for_the_lease_of_a_stopped_replica_whose_late_results_are_ignored(system: System) -> None:
+    async with stopped_in_a_call(system) as idle:
+        queue = DeliveryQueue(idle.context.database, GROUP)
+        assert (await queue.scan("", 10)).due_ids == []
+        await system.rows("UPDATE deferred_messages SET leased_until = now() WHERE leased_until IS NOT NULL")
+        due_ids = (await queue.scan("", 10)).due_ids
+        (former,) = await queue.lease(due_ids, 0)
+        assert len(await queue.lease(due_ids, 600)) == 1
+        assert await queue.lease(due_ids, 600) == []
+        await queue.delete([former])
+        await queue.record_failures([FailedDelivery(former, "late", counts=True, delay_seconds=0)])
+        scan = await queue.scan("", 10)
+        assert (scan.due_ids, scan.wait_seconds < math.inf) == ([], True)
+    await system.rows("UPDATE deferred_messages SET leased_until = NULL")
+    async with system.run(system.declare()):
+        await system.wait_for(a=[1, 1, 2])
+    assert system.attempts[0].id == system.attempts[1].id != system.attempts[2].id
+
+
+async def test_the_messages_of_a_removed_subscriber_become_dead_letters_after_the_rollout(system: System) -> None:
+    async with stopped_in_a_call(system) as idle:
+        database = idle.context.database
+        await system.rows("UPDATE deferred_messages SET deferred_at = now() - interval '1 hour'")
+        assert await park_abandoned(database, []) == 0  # A replica of another release has a lease.
+        await system.rows("UPDATE deferred_messages SET leased_until = deferred_at")
+        assert await park_abandoned(database, [GROUP]) == 0
+        assert await system.rows("SELECT parked FROM deferred_messages") == [(False,), (False,)]
+        assert await park_abandoned(database, []) == 2
+        assert await system.rows("SELECT parked FROM deferred_messages") == [(True,), (True,)]
+
+
+def test_mistakes_in_a_declaration_are_refused() -> None:
+    async def deliver(delivery: Delivery, event: Noted) -> None: ...
+
+    service: Service[Any] = Service("notes")
+    service.subscribe_external(NOTES, Noted, name="export")(deliver)
+    assert service.subscribed_events == {NOTES: [Noted]}
+    with pytest.raises(ValueError, match="already has an external subscriber named 'export'"):
+        service.subscribe_external(NOTES, Noted, name="export")(deliver)
+    with pytest.raises(ValueError, match="name 'My export' is invalid"):
+        service.subscribe_external(NOTES, Noted, name="My export")(deliver)
+    with pytest.raises(ValueError, match="concurrency_max must be at least 1"):
+        service.subscribe_external(NOTES, Noted, name="other", concurrency_max=0)(deliver)
+    with pytest.raises(ValueError, match="add it to `subscribers`"):
+        Service("other").subscribe_external(NOTES, Noted, name="export")(deliver)
