@@ -32,7 +32,7 @@ from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
-from tests import forked_platform, process_logs, skip_reasons, tracing
+from tests import forked_platform, kept_connections, process_logs, skip_reasons, tracing
 from tests.postgres_servers import running_postgres, server_directory
 from tests.server_processes import start_redis, stop_redis
 from tests.shop_system import SHOP
@@ -266,9 +266,13 @@ async def make_database(administrator: TempDatabaseManager) -> AsyncIterator[Dat
 
     async def make(hint: str, migrations_dir: Path | None = None, seed_sql: Sequence[str] = ()) -> str:
         names.append(await administrator.create_database(hint, migrations_dir, seed_sql))
-        return administrator.url_for(names[-1])
+        url = administrator.url_for(names[-1])
+        kept_connections.keep(url)
+        return url
 
     yield make
+    for name in names:
+        await kept_connections.close(administrator.url_for(name))
     await administrator.drop(*names)
 
 

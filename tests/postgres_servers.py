@@ -22,6 +22,8 @@ from tests.server_processes import start_postgres, stop_postgres
 # Tests kill processes but never cut power, so data is safe once the kernel has it. Without fsync, creating and dropping
 # databases is five times as fast.
 NO_FSYNC_SETTINGS = {"fsync": "off", "full_page_writes": "off"}
+# Creating or dropping a database scans all buffers.
+SHARED_BUFFERS = "32MB"
 
 
 @contextmanager
@@ -46,7 +48,7 @@ def running_postgres(directory: Path | None = None) -> Iterator[str]:
         with server_directory() as temp_directory, running_postgres(temp_directory) as url:
             yield url
         return
-    with private_postgres(directory, "postgres", **NO_FSYNC_SETTINGS) as url:
+    with private_postgres(directory, "postgres", shared_buffers=SHARED_BUFFERS, **NO_FSYNC_SETTINGS) as url:
         yield url
 
 

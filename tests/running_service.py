@@ -18,6 +18,7 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.runtime.clock import Clock
+from tests import kept_connections
 from tests.tokens import AUTH_SETTINGS, bearer
 from tests.waiting import until
 
@@ -121,12 +122,8 @@ async def run_service(
 
 
 async def rows(url: str, query: str, *values: Any) -> list[tuple[Any, ...]]:
-    """Run a statement on a new connection to the database at `url`, and return its rows."""
-    connection = await asyncpg.connect(url)
-    try:
-        return [tuple(row) for row in await connection.fetch(qualify(query, ""), *values)]
-    finally:
-        await connection.close()
+    """Run a statement on a separate connection to the database at `url`, and return its rows."""
+    return [tuple(row) for row in await kept_connections.fetch(url, qualify(query, ""), *values)]
 
 
 async def together(*calls: Any) -> list[Any]:

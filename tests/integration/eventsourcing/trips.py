@@ -5,13 +5,13 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-import asyncpg
 from pydantic import BaseModel
 from sqlalchemy import ForeignKey
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Aggregate, ConflictError, RecordedEvent, Service, ServiceContext, ServiceSettings, event
+from tests.running_service import rows
 from tests.tokens import AUTH_SETTINGS
 
 
@@ -141,11 +141,7 @@ class TripService:
         return trip
 
     async def rows(self, query: str, *values: Any) -> list[Any]:
-        connection = await asyncpg.connect(self.url)
-        try:
-            return [tuple(row) for row in await connection.fetch(query, *values)]
-        finally:
-            await connection.close()
+        return await rows(self.url, query, *values)
 
     async def tamper(self, statement: str) -> None:
         """Run an update of stored events, which the service's role may not do until it grants itself the privilege."""

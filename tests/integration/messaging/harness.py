@@ -21,6 +21,7 @@ from dockyard.messaging.stream_partitioning import stream_for
 from dockyard.messaging.topics import Topic
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.redis_client import open_redis
+from tests import kept_connections
 from tests.fakes.manual_clock import ManualClock
 from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -124,11 +125,7 @@ class MessagingHarness:
         return [str(row[0]) for row in await self.rows(query, dead_lettered)]
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
-        connection = await asyncpg.connect(self.url)
-        try:
-            return list(await connection.fetch(query, *values))
-        finally:
-            await connection.close()
+        return await kept_connections.fetch(self.url, query, *values)
 
     async def close(self) -> None:
         await self.redis.aclose()

@@ -22,6 +22,7 @@ from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, OrderRequest
 from order.service import OrderSettings
 from shop.checkout_steps import PARTICIPANTS
+from tests import kept_connections
 from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.edge.servers import closed_port
 from tests.signed_in import called_by
@@ -101,11 +102,7 @@ class OrderHarness:
         )
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
-        connection = await asyncpg.connect(self.url)
-        try:
-            return list(await connection.fetch(query, *values))
-        finally:
-            await connection.close()
+        return await kept_connections.fetch(self.url, query, *values)
 
     async def status(self, order_id: str) -> str:
         """Return the order's status and its reason, separated by a space."""
