@@ -128,7 +128,7 @@ check: lint arch types ## Check formatting, lint rules, import contracts and typ
 
 .PHONY: test
 test: $(STAMP) ## Run the main test suite, against real PostgreSQL and Redis
-	$(BIN)/python -m pytest --numprocesses auto --dist loadfile --no-loadscope-reorder -m 'not sample and not sweep' $(ARGS)
+	$(BIN)/python -m pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -m 'not sample and not sweep' $(ARGS)
 
 .PHONY: docs
 docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check its links

@@ -7,7 +7,7 @@ import shutil
 import socket
 import ssl
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -138,7 +138,10 @@ SUMMARY_SECTIONS = {
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
     "tests/faults/",
+    "tests/integration/coordination/test_three_d_secure",
     "tests/integration/coordination/",
+    "tests/releases/",
+    "tests/integration/execution/",
     "tests/integration/local/test_platform_cli.py",
     "tests/conformance/test_lease_store.py",
     "tests/simulation/",
@@ -156,12 +159,31 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(skip_reasons)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem(name: str) -> Generator[None, Any, Any]:
+    """Give the marker `sweep` to each case of a test function that its marker `sweep_except` does not name."""
+    cases = yield
+    if isinstance(cases, list) and cases and (marker := cases[0].get_closest_marker("sweep_except")):
+        kept = {f"{name}[{case_id}]" for case_id in marker.args}
+        if unknown := kept - {case.name for case in cases}:
+            pytest.fail(f"sweep_except names cases that do not exist: {', '.join(sorted(unknown))}", pytrace=False)
+        for case in cases:
+            if case.name not in kept:
+                case.add_marker(pytest.mark.sweep)
+    return cases
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Sort the tests, and keep those of a file in one process, where they share its fixtures."""
+
     def rank(item: pytest.Item) -> int:
         ranks = (index for index, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
         return next(ranks, len(LONGEST_FIRST))
 
     items.sort(key=rank)
+    for item in items:
+        if not item.get_closest_marker("xdist_group") and not item.get_closest_marker("sweep"):
+            item.add_marker(pytest.mark.xdist_group(str(item.path)))
 
 
 # The hook is optional because the mutation tests run without xdist.

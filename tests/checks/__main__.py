@@ -4,16 +4,18 @@ Exit codes: 0 if no stage failed, 1 if one did, 2 for a usage error, and 130 aft
 """
 
 import argparse
+import os
 import re
 import secrets
 import shlex
 import signal
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from tests.checks.runner import FAILED, PASSED, Report, describe_commit, run_stages
+from tests.checks.runner import FAILED, PASSED, Report, describe_commit, format_duration, run_stages
 from tests.checks.stages import CI_STAGES, SETUP, STAGES, Stage
 
 CI_SEED = 0
@@ -87,12 +89,16 @@ def open_report(directory: Path, options: argparse.Namespace) -> Report:
 
 
 def run_and_print(stages: Sequence[Stage], names: Sequence[str], report: Report, options: argparse.Namespace) -> int:
+    output, started_at = (sys.stderr if options.json else sys.stdout).buffer, time.monotonic()
+    # Without the stage `setup` before them, stages could install into .venv while others use it.
+    jobs = 1 if options.stages else os.cpu_count() or 1
     try:
-        run_stages(stages, report, (sys.stderr if options.json else sys.stdout).buffer, keep_seeds=options.resume)
+        run_stages(stages, report, output, keep_seeds=options.resume, jobs=jobs)
     except KeyboardInterrupt:
         return 130
     finally:
         print(report.to_json(names) if options.json else report.to_table(names), flush=True)
+    print(f"This run took {format_duration(time.monotonic() - started_at)}.", file=sys.stderr)
     results = {name: report.results[name] for name in names}
     if outdated := " ".join(name for name, result in results.items() if result.commit != describe_commit()):
         print(f'\nSome stages ran on other code. To repeat them: make check-all STAGES="{outdated}"', file=sys.stderr)

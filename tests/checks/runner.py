@@ -1,5 +1,6 @@
-"""Runs stages one after the other, and records their results so that a later run can resume."""
+"""Runs stages, and records their results so that a later run can resume."""
 
+import io
 import json
 import os
 import re
@@ -9,9 +10,11 @@ import sys
 import threading
 import time
 from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import IO
 
@@ -22,6 +25,8 @@ PASSED, FAILED, SKIPPED = "passed", "FAILED", "skipped"
 SUMMARY_LINE = re.compile(r"^=* ?(\d+ \w+(?:, \d+ \w+)*) in [\d.]+s|^(\d+ of \d+ mutants were caught)", re.MULTILINE)
 # How long a stage may take to stop its servers after SIGINT.
 STOP_TIMEOUT_SECONDS = 60
+# How often a stage's new output is copied, and how soon it notices an interrupt.
+POLL_INTERVAL_SECONDS = 0.2
 # Without these, the variables of the `make` that started the run would reach the `make` commands of the stages.
 MAKE_VARIABLES = ("MAKEFLAGS", "MFLAGS", "MAKELEVEL", "MAKEOVERRIDES", "ARGS", "STAGES")
 
@@ -44,6 +49,7 @@ class Report:
     directory: Path
     seed: int
     results: dict[str, StageResult] = field(default_factory=dict)
+    _lock: threading.Lock = field(default_factory=threading.Lock)
 
     @classmethod
     def load(cls, directory: Path) -> "Report | None":
@@ -59,8 +65,9 @@ class Report:
         return json.dumps({"seed": self.seed, "stages": stages})
 
     def record(self, name: str, result: StageResult) -> None:
-        self.results[name] = result
-        (self.directory / "report.json").write_text(self.to_json(self.results))
+        with self._lock:
+            self.results[name] = result
+            (self.directory / "report.json").write_text(self.to_json(self.results))
 
     def verdict(self, name: str) -> str:
         return self.results[name].verdict if name in self.results else "not run"
@@ -70,34 +77,52 @@ class Report:
         lines, total_seconds = [row("stage", "result", "time", "commit", "seed", "details")], 0.0
         for name in names:
             if result := self.results.get(name):
-                duration = _format_duration(result.seconds)
+                duration = format_duration(result.seconds)
                 lines.append(row(name, result.verdict, duration, result.commit, result.seed, result.detail))
                 total_seconds += result.seconds
             else:
                 lines.append(row(name, self.verdict(name), "", "", "", ""))
-        lines.append(row("total", "", _format_duration(total_seconds), "", "", ""))
+        lines.append(row("sum", "", format_duration(total_seconds), "", "", ""))
         return "\n".join(line.rstrip() for line in lines)
 
 
-def _format_duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     return "{}:{:02}".format(*divmod(round(seconds), 60))
 
 
-def run_stages(stages: Iterable[Stage], report: Report, output: IO[bytes], *, keep_seeds: bool) -> None:
+def run_stages(stages: Iterable[Stage], report: Report, output: IO[bytes], *, keep_seeds: bool, jobs: int) -> None:
     """Run each stage, also after one has failed, and copy what it prints to `output` and to its log file.
 
-    With `keep_seeds`, a stage that has run before gets the same seed again, so that a new seed cannot hide its failure.
+    Up to `jobs` adjacent stages with `overlaps` run at once. With `keep_seeds`, a stage that has run before gets the
+    same seed again, so that a new seed cannot hide its failure.
     """
     report.directory.mkdir(parents=True, exist_ok=True)
-    for stage in stages:
+    is_stopping = threading.Event()
+
+    def run(stage: Stage, *, holds_output: bool) -> None:
         seed = report.results[stage.name].seed if keep_seeds and stage.name in report.results else report.seed
         print(f"=== {stage.name} (seed {seed}): {stage.description}", file=sys.stderr, flush=True)
         commit, started_at = describe_commit(), time.monotonic()
         report.record(stage.name, StageResult(FAILED, 0, "interrupted", commit, seed))
-        verdict, detail = _run_stage(stage, _stage_environment(seed), report.directory / f"{stage.name}.log", output)
+        log, held = report.directory / f"{stage.name}.log", io.BytesIO()
+        verdict, detail = _run_stage(
+            stage, _stage_environment(seed), log, held if holds_output else output, is_stopping
+        )
         seconds = time.monotonic() - started_at
         report.record(stage.name, StageResult(verdict, seconds, detail, commit, seed))
-        print(f"=== {stage.name}: {verdict} after {_format_duration(seconds)}\n", file=sys.stderr, flush=True)
+        output.write(held.getvalue())
+        output.flush()
+        print(f"=== {stage.name}: {verdict} after {format_duration(seconds)}\n", file=sys.stderr, flush=True)
+
+    for overlaps, group in groupby(stages, lambda stage: stage.overlaps and jobs > 1):
+        threads = ThreadPoolExecutor(jobs if overlaps else 1)
+        try:
+            list(threads.map(partial(run, holds_output=overlaps), group))
+        except KeyboardInterrupt:
+            is_stopping.set()
+            raise
+        finally:
+            threads.shutdown(cancel_futures=True)
 
 
 def _stage_environment(seed: int) -> dict[str, str]:
@@ -114,14 +139,17 @@ def describe_commit() -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
 
-def _run_stage(stage: Stage, environ: Mapping[str, str], log: Path, output: IO[bytes]) -> tuple[str, str]:
+def _run_stage(
+    stage: Stage, environ: Mapping[str, str], log: Path, output: IO[bytes], is_stopping: threading.Event
+) -> tuple[str, str]:
     """Run one stage, and return its verdict and details."""
     for requirement in stage.requires:
         if subprocess.run(["sh", "-c", requirement.probe], env=environ, capture_output=True, check=False).returncode:
             return SKIPPED, f"needs {requirement.name}"
-    try:
-        exit_code = _run_command(stage.command, environ, log, output, stage.timeout_minutes * 60)
-    except subprocess.TimeoutExpired:
+    exit_code = _run_command(stage, environ, log, output, is_stopping)
+    if is_stopping.is_set():
+        return FAILED, "interrupted"
+    if exit_code is None:
         return FAILED, f"timed out after {stage.timeout_minutes:g} minutes; see {log}"
     summaries = SUMMARY_LINE.findall(log.read_text(errors="replace"))
     summary = "".join(summaries[-1]) if summaries else ""
@@ -131,14 +159,17 @@ def _run_stage(stage: Stage, environ: Mapping[str, str], log: Path, output: IO[b
     return (SKIPPED, f"{summary}; see {log}") if has_only_skips else (PASSED, summary)
 
 
-def _run_command(command: str, environ: Mapping[str, str], log: Path, output: IO[bytes], timeout_seconds: float) -> int:
-    """Run a shell command in a process group of its own, and return its exit code.
+def _run_command(
+    stage: Stage, environ: Mapping[str, str], log: Path, output: IO[bytes], is_stopping: threading.Event
+) -> int | None:
+    """Run a stage's command in a process group of its own. Return its exit code, or None if it had to be stopped.
 
     The command writes to a file and not to a pipe, so a server that outlives it cannot keep the run waiting.
     """
+    deadline = time.monotonic() + stage.timeout_minutes * 60
     with log.open("wb") as writer, log.open("rb") as reader:
         process = subprocess.Popen(
-            ["sh", "-c", command],
+            ["sh", "-c", stage.command],
             env=environ,
             stdin=subprocess.DEVNULL,
             stdout=writer,
@@ -147,24 +178,17 @@ def _run_command(command: str, environ: Mapping[str, str], log: Path, output: IO
             # A shell ignores SIGINT in its background jobs, and their children inherit that.
             preexec_fn=partial(signal.signal, signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509
         )
-        has_ended = threading.Event()
-        follower = threading.Thread(target=_follow, args=(reader, output, has_ended))
-        follower.start()
         try:
-            return process.wait(timeout_seconds)
+            while process.poll() is None and time.monotonic() < deadline:
+                if is_stopping.wait(POLL_INTERVAL_SECONDS):
+                    break
+                output.write(reader.read())
+                output.flush()
+            return process.returncode
         finally:
             _stop(process)
-            has_ended.set()
-            follower.join()
-
-
-def _follow(log: IO[bytes], output: IO[bytes], has_ended: threading.Event) -> None:
-    """Copy a growing file to `output`, as `tail -f` does."""
-    is_last_read = False
-    while not is_last_read:
-        is_last_read = has_ended.wait(0.2)
-        output.write(log.read())
-        output.flush()
+            output.write(reader.read())
+            output.flush()
 
 
 def _stop(process: "subprocess.Popen[bytes]") -> None:

@@ -25,6 +25,7 @@ class Stage:
         command: A shell command that exits with 0 if the check passes. Arguments after `--` are appended to it.
         requires: The stage is skipped on a machine that lacks one of these.
         timeout_minutes: The stage is stopped and fails after this time. It is several times the usual duration.
+        overlaps: In a run of all stages, the stage may run beside its neighbours that also overlap, one for each core.
     """
 
     name: str
@@ -32,6 +33,7 @@ class Stage:
     command: str
     requires: tuple[Requirement, ...] = ()
     timeout_minutes: float = 30
+    overlaps: bool = False
 
 
 DOCKER = Requirement("a Docker engine", "${DOCKER:-docker} info")
@@ -50,17 +52,19 @@ def _install_if(requirement: Requirement, target: str) -> str:
     return f"if ({requirement.probe}) >/dev/null; then make {target}; fi"
 
 
-def _run_marked(marker: str) -> str:
-    """Return a command that runs the tests with a marker. Naming their files saves importing all the others."""
-    return f"{PARALLEL_PYTEST} -m {marker} $(grep -rlw --include='test_*.py' mark.{marker} tests)"
-
-
 INSTALL_HELM = f"command -v helm >/dev/null || {_install_if(MICROMAMBA, '.venv/helm/bin/helm')}"
 INSTALL_CLUSTERS = f"make .venv/servers/patroni/bin/patroni && {_install_if(JAVA, 'install-cassandra')}"
+CHECK_MANIFESTS = (
+    f"make .venv/deploy/bin/kubectl && ({INSTALL_HELM})"
+    f' && PATH="$PWD/.venv/deploy/bin:$PATH:$PWD/.venv/helm/bin" {PYTEST}'
+    " tests/deploy/kubernetes_manifest_checks.py tests/deploy/kubernetes_chart_checks.py"
+)
+# Naming the files saves importing all the others.
+SWEEP = f"{PARALLEL_PYTEST} -m sweep $(grep -rl --include='test_*.py' mark.sweep tests)"
 CHECK = ".venv/bin/dockyard check"
 SIMULATE = f"{PARALLEL_PYTEST} --quiet tests/simulation/saga_fault_seed_sweep.py"
 
-SETUP = Stage("setup", "Install the development tools", "make setup")
+SETUP = Stage("setup", "Install the development and documentation tools", "make setup .venv/.docs")
 
 # Every commit. The quick stages come first.
 CI_STAGES = (
@@ -68,42 +72,50 @@ CI_STAGES = (
     Stage("arch", "The import contracts", "make arch"),
     Stage("proto", "Stale stubs, lint errors and breaking changes in proto/", "make proto-check"),
     Stage(
-        "contracts",
-        "Incompatible changes and missing migrations in the shop and the travel example",
-        f"{CHECK} && DOCKYARD_SYSTEM=examples/travel/dockyard.toml {CHECK}",
-    ),
-    Stage(
         "workflows",
         "The GitHub Actions workflows",
         "(command -v actionlint >/dev/null || make .venv/actionlint/bin/actionlint)"
         ' && PATH="$PATH:$PWD/.venv/actionlint/bin" actionlint',
         (ACTIONLINT,),
     ),
-    Stage("pins", "Every pinned package has a wheel for each supported platform and Python", "make pins-check"),
-    Stage(
-        "mutant-list",
-        "Each mutant fits the source, and names a test that CI runs",
-        f"{PYTHON} -m tests.mutants --check",
-    ),
-    Stage("docs", "The documentation site and its links", "make docs"),
-    Stage("types", "mypy in strict mode", "make types"),
+    # The longest come first, so that the cores finish at about the same time.
     Stage(
         "manifests",
         "Schemas, pod security, network policies and limits of the overlays and the Helm chart",
-        f"make .venv/deploy/bin/kubectl && ({INSTALL_HELM})"
-        f' && PATH="$PWD/.venv/deploy/bin:$PATH:$PWD/.venv/helm/bin" {PYTEST}'
-        " tests/deploy/kubernetes_manifest_checks.py tests/deploy/kubernetes_chart_checks.py",
+        f"{CHECK_MANIFESTS} -m 'not sweep'",
+        overlaps=True,
+    ),
+    Stage("types", "mypy in strict mode", "make types", overlaps=True),
+    Stage(
+        "contracts",
+        "Incompatible changes and missing migrations in the shop and the travel example",
+        f"{CHECK} && DOCKYARD_SYSTEM=examples/travel/dockyard.toml {CHECK}",
+        overlaps=True,
     ),
     Stage(
         "wheel",
         "A generated project, in an environment that has only the framework's wheel",
         f"make wheel-environment && {PYTEST} tests/examples/wheel_checks.py",
+        overlaps=True,
     ),
-    Stage("test", "The main test suite", 'make test ARGS="--hypothesis-seed=$DOCKYARD_SEED"', timeout_minutes=60),
+    Stage("docs", "The documentation site and its links", "make docs", overlaps=True),
     Stage(
-        "sample",
-        "Crashes and faults: every coordination mode, kind of crash point and kind of fault",
-        _run_marked("sample"),
+        "mutant-list",
+        "Each mutant fits the source, and names a test that CI runs",
+        f"{PYTHON} -m tests.mutants --check",
+        overlaps=True,
+    ),
+    Stage(
+        "pins",
+        "Every pinned package has a wheel for each supported platform and Python",
+        "make pins-check",
+        overlaps=True,
+    ),
+    Stage(
+        "test",
+        "The main test suite, and crashes and faults: every coordination mode, kind of crash point and kind of fault",
+        "make test ARGS=\"-m 'not sweep' --hypothesis-seed=$DOCKYARD_SEED\"",
+        timeout_minutes=60,
     ),
 )
 
@@ -111,10 +123,11 @@ SLOW_STAGES = (
     Stage("simulate", "Sagas in a deterministic simulation, with 2,000 seeds", SIMULATE),
     Stage(
         "sweep",
-        "The other crash points, faults and interleavings, the README's commands, and slow tests of the tooling",
-        f"make .venv/generator/bin/openapi-python-client && {_run_marked('sweep')}",
+        "The other crash points, faults and cases, the README's commands, and slow tests of the tooling",
+        f"make .venv/generator/bin/openapi-python-client && {SWEEP}",
         timeout_minutes=90,
     ),
+    Stage("manifest-scans", "The other schema versions and checkov scans", f"{CHECK_MANIFESTS} -m sweep"),
     Stage("mutants", "Each injected bug must fail a test", f"{PYTHON} -m tests.mutants", timeout_minutes=60),
     Stage(
         "minimum",

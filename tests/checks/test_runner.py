@@ -1,6 +1,7 @@
 """Tests of the runner behind `.ci/run` and `make check-all`, which must never report a failure as a success."""
 
 import json
+import os
 import re
 import signal
 from pathlib import Path
@@ -8,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.source_files import ROOT
-from tests.checks import runner
 from tests.checks.__main__ import main
 from tests.checks.stages import STAGES, Requirement, Stage
 
@@ -74,13 +74,32 @@ def test_arguments_never_go_to_make(tmp_path: Path) -> None:
         run(tmp_path, [STAGES["test"]], "test", "--", "--version")
 
 
-def test_an_interrupted_stage_loses_its_earlier_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupt_stops_the_run_and_the_stage_loses_its_earlier_result(tmp_path: Path) -> None:
+    interrupts = Stage("some", "", f"kill -USR1 {os.getpid()}; exec sleep 600")
     assert run(tmp_path, [Stage("some", "", "true")]) == 0
-    with monkeypatch.context() as patch:
-        patch.setattr(runner, "_run_stage", lambda *_: signal.default_int_handler(signal.SIGINT, None))
-        assert run(tmp_path, [Stage("some", "", "true")], "some") == 130
 
+    # SIGINT itself is ignored in a shell's background job.
+    previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    try:
+        assert run(tmp_path, [interrupts, Stage("next", "", "true")], "some", "next") == 130
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+    assert not (tmp_path / "check-all/next.log").exists()
     assert run(tmp_path, [Stage("some", "", "false")], "--resume") == 1
+
+
+def test_only_adjacent_stages_that_may_overlap_run_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "cpu_count", lambda: 3)
+    pipe, received = tmp_path / "pipe", tmp_path / "received"
+    stages = [
+        Stage("before", "", f"mkfifo {pipe}"),
+        Stage("reads", "", f"cat {pipe} >{received}", timeout_minutes=1, overlaps=True),
+        Stage("writes", "", f"echo text >{pipe}", timeout_minutes=1, overlaps=True),
+        Stage("after", "", f"test -s {received}"),
+    ]
+
+    assert run(tmp_path, stages) == 0
 
 
 def test_some_stage_runs_each_file_of_checks() -> None:

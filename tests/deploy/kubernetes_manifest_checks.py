@@ -179,7 +179,9 @@ def test_every_service_is_deployed_except_simulators_in_production(path: Path, s
     assert service_deployments(load_manifests(path)).keys() == expected
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize(
+    "version", [VERSIONS[0], *(pytest.param(item, marks=pytest.mark.sweep) for item in VERSIONS[1:])]
+)
 def test_manifests_match_the_kubernetes_schemas(path: Path, version: str) -> None:
     run("kubernetes-validate", "--strict", "--kubernetes-version", version, str(path))
 
@@ -533,6 +535,7 @@ def test_services_leave_the_cluster_only_for_their_servers_issuer_and_external_p
     assert sorted(port for peer, port in egress if "ipBlock" in peer) == ports
 
 
+@pytest.mark.sweep_except("dev", "chart-prod")
 @pytest.mark.parametrize("path", ["dev", "prod", "dev-with-all", "chart-dev", "chart-prod"], indirect=True)
 def test_checkov_reports_only_accepted_findings(path: Path) -> None:
     result = subprocess.run(

@@ -27,6 +27,7 @@ def private_shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
         yield shop
 
 
+@pytest.mark.sweep
 async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_shop: PlatformClient) -> None:
     before = private_shop.place().json()
     assert before["status"] == "confirmed"

@@ -14,6 +14,8 @@ from tests.e2e.platform_client import PlatformClient, fresh_key
 from tests.e2e.test_orders import assert_problem
 from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
+pytestmark = pytest.mark.xdist_group("shared-platform")
+
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 
 

@@ -6,9 +6,12 @@ import json
 from typing import Any
 
 import asyncpg
+import pytest
 
 from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.test_demo import dockyard
+
+pytestmark = pytest.mark.xdist_group("shared-platform")
 
 INSERT_DEAD_LETTER = """
     INSERT INTO deferred_messages

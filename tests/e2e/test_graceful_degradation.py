@@ -49,6 +49,7 @@ async def get_product_over_grpc(shop: PlatformClient) -> products_pb2.GetProduct
         return response
 
 
+@pytest.mark.sweep_except("stopped")
 @pytest.mark.parametrize("failure", ["frozen", "stopped"])
 async def test_products_are_served_stale_while_inventory_is_down(private_shop: PlatformClient, failure: str) -> None:
     async def is_fresh_over_grpc() -> bool:

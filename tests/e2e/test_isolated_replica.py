@@ -59,6 +59,7 @@ def place_order(shop: PlatformClient, replica: str) -> str:
     return str(shop.post(replica, "/v1/orders", shop.body()).raise_for_status().json()["order_id"])
 
 
+@pytest.mark.sweep_except("cut")
 @pytest.mark.parametrize("fault", ["cut", "freeze"])
 def test_an_isolated_replica_hands_over_its_orders_and_takes_no_more(
     shop: PlatformClient, network: FaultProxyNetwork, fault: str
@@ -74,11 +75,13 @@ def test_an_isolated_replica_hands_over_its_orders_and_takes_no_more(
     shop.wait_for_status(place_order(shop, "order-2"), "confirmed")
 
 
+@pytest.mark.sweep
 def test_all_replicas_stay_ready_while_none_reaches_inventory(shop: PlatformClient, network: FaultProxyNetwork) -> None:
     with network.cut("inventory"):
         assert_stay_ready(shop, *REPLICAS)
 
 
+@pytest.mark.sweep
 def test_no_replica_is_isolated_while_inventory_is_frozen_and_only_one_has_orders(
     shop: PlatformClient, network: FaultProxyNetwork
 ) -> None:
@@ -88,6 +91,7 @@ def test_no_replica_is_isolated_while_inventory_is_frozen_and_only_one_has_order
     shop.wait_for_status(order_id, "confirmed")
 
 
+@pytest.mark.sweep
 def test_an_isolated_replica_returns_when_the_other_is_cut_off_too(
     shop: PlatformClient, network: FaultProxyNetwork
 ) -> None:
@@ -98,6 +102,8 @@ def test_an_isolated_replica_returns_when_the_other_is_cut_off_too(
             assert shop.get("order-2", "/v1/orders").is_success
 
 
-async def test_the_audit_finds_no_violations_afterwards(shop: PlatformClient) -> None:
+@pytest.mark.sweep_except("sample")
+@pytest.mark.parametrize("suite", ["sample", "sweep"])
+async def test_the_audit_finds_no_violations_afterwards(shop: PlatformClient, suite: str) -> None:
     report = await audit_databases(shop.platform.database_urls, CLOCK, WAIT_TIMEOUT_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())

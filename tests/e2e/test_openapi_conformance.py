@@ -20,11 +20,10 @@ CHECKS = ["--checks=all", "--exclude-checks=positive_data_acceptance"]
 HOOKS = Path(__file__).with_name("schemathesis_hooks.py")
 
 
+@pytest.mark.sweep
 @pytest.mark.xdist_group("documents")
-@pytest.mark.parametrize("urls_attribute", ["urls", pytest.param("admin_urls", marks=pytest.mark.sweep)])
-@pytest.mark.parametrize(
-    "service", [pytest.param(name, marks=() if name == "order" else pytest.mark.sweep) for name in SERVICE_NAMES]
-)
+@pytest.mark.parametrize("urls_attribute", ["urls", "admin_urls"])
+@pytest.mark.parametrize("service", SERVICE_NAMES)
 def test_a_service_conforms_to_its_openapi_document(
     fuzz_platform: LocalPlatform, service: str, urls_attribute: str, tmp_path: Path
 ) -> None:

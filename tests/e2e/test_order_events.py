@@ -118,6 +118,7 @@ def test_streams_end_unfinished_at_shutdown_and_after_their_lifetime(shop: Platf
     assert "Traceback" not in shop.platform.home.log("order-2").read_text()
 
 
+@pytest.mark.sweep
 def test_the_command_resumes_after_a_restart(shop: PlatformClient, order_id: str) -> None:
     def command(name: str, *options: str) -> list[str]:
         home = str(shop.platform.home.path)

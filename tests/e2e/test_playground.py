@@ -4,6 +4,7 @@ import asyncio
 import re
 
 import httpx
+import pytest
 
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
@@ -12,6 +13,8 @@ from dockyard_cli.console.settings import ConsoleSettings
 from tests.e2e.platform_client import PlatformClient
 from tests.shop_system import SHOP
 from tests.waiting import until
+
+pytestmark = pytest.mark.xdist_group("shared-platform")
 
 ORDER = {"sku": "lamp", "card": "tok_3ds", "zone": "DE", "mode": "orchestrated"}
 CONFIRMATION_LINK = re.compile(r'<a href="([^"]+)"[^>]*>Open the confirmation page')

@@ -14,6 +14,8 @@ from shop.topics import TOPICS
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
 from tests.shop_system import SERVICES
 
+pytestmark = pytest.mark.xdist_group("shared-platform")
+
 REDIS_USERS = [service.name for service in SERVICES if service.uses_redis]
 FORBIDDEN_COMMANDS = (
     "FLUSHALL",

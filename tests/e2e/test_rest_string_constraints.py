@@ -8,6 +8,8 @@ import pytest
 from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.platform_client import PlatformClient, full_access_headers
 
+pytestmark = pytest.mark.xdist_group("shared-platform")
+
 SERVICES = ("order", "payment", "inventory", "shipping", "cart")
 # These have their own parsers: positions, timestamps or versions, and the headers of RFC 7240 and RFC 9110.
 EXEMPT_PARAMETERS = {"Dockyard-After", "as_of", "Prefer", "prefer", "Accept", "accept"}

@@ -26,7 +26,6 @@ from tests.customer_limits import DEFAULT_ORDER_LIMITS
 from tests.waiting import eventually
 
 TIMEOUT_SECONDS = 90
-SLOW_SCENARIOS = {"backpressure"}
 NULL_SAFEGUARDS = {"order": "concurrency-limit,rate-limit", "payment": "breaker"}
 # The scenarios whose protection is missing from the platform `unguarded`. The others use `patched`.
 NEED_SAFEGUARDS = ("rate-limiting", "backpressure", "circuit-breaker")
@@ -58,9 +57,8 @@ def patched(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
         yield platform
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.sweep] * (name in SLOW_SCENARIOS)) for name in SCENARIOS]
-)
+@pytest.mark.sweep_except("crash-recovery", "cqrs", "repair")
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_passes_and_leaves_the_platform_healthy(protected: LocalPlatform, name: str) -> None:
     verdict = visit(STOPS[name], Lab(pytest.fail, protected))  # Progress would mean that it starts a platform.
 

@@ -29,6 +29,7 @@ SERVICES: dict[str, dict[str, str]] = {
 }
 
 
+@pytest.mark.sweep_except("inventory")
 @pytest.mark.parametrize("service", SERVICES)
 def test_running_the_main_module_directly_prints_the_right_command(service: str) -> None:
     # A new interpreter, because a forked one may already have declared the service.

@@ -26,6 +26,8 @@ from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.local.test_platform_cli import run_cli
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.xdist_group("shared-platform")
+
 CALLER_SPAN_ID = "00f067aa0ba902b7"
 TRACESTATE = "rojo=00f067aa0ba902b7"
 ROOT = "order: POST /v1/orders"
@@ -210,6 +212,7 @@ def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
     assert error["details"] == {"collector": collector.endpoint, "trace_id": trace_id}
 
 
+@pytest.mark.sweep_except("orchestrated", "choreographed")
 @pytest.mark.parametrize("mode", CONFIRMED)
 def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
     mode: str, shop: PlatformClient, collector: LocalTraceCollector, platform: LocalPlatform

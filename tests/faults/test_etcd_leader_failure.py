@@ -26,7 +26,7 @@ ORDERS_BETWEEN_FAULTS = 20
 LEASE_SECONDS = 5.0
 CUSTOMERS = 2
 
-pytestmark = [pytest.mark.sample, pytest.mark.skipif(find_etcd() is None, reason="etcd is not installed")]
+pytestmark = [pytest.mark.sweep, pytest.mark.skipif(find_etcd() is None, reason="etcd is not installed")]
 
 
 @pytest.fixture

@@ -148,6 +148,7 @@ TRANSPARENT_FAULTS: tuple[Fault, ...] = (
 BROKER_OUTAGES = (redis_flushed_while_a_consumer_is_down, redis_unreachable, redis_unresponsive)
 
 
+@pytest.mark.sweep_except("connections_to_postgres_reset", "redis_partly_lost", "redis_unresponsive")
 @pytest.mark.sample
 @pytest.mark.parametrize("fault", TRANSPARENT_FAULTS, ids=lambda fault: fault.__name__)
 def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform) -> None:

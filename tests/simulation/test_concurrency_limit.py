@@ -144,6 +144,7 @@ async def test_overload_keeps_goodput_near_peak_and_latency_bounded(times: float
         assert median(stats.latencies) < MEDIAN_LATENCY_SECONDS_MAX
 
 
+@pytest.mark.sweep_except("3.0")
 @pytest.mark.parametrize("times", [3.0, 1 / 3])
 async def test_the_limit_follows_a_change_in_machine_speed_under_load(times: float) -> None:
     async with SimulatedOrderService() as service:

@@ -20,8 +20,8 @@ EXPECTED_VIOLATIONS = {
 # The safeguard to disable, the coordination mode, and the contract case that must then fail.
 ABLATIONS: list[tuple[str, str, ContractCase]] = [
     # These run first, because the barrier cases can leave rows locked by an orphaned prepared transaction.
-    ("inbox", "choreographed", contract_cases.duplicate_messages),
     ("inbox", "choreographed", contract_cases.late_messages),
+    ("inbox", "choreographed", contract_cases.duplicate_messages),
     ("barrier", "orchestrated", contract_cases.undo_before_do),
     ("barrier", "tcc", contract_cases.undo_before_do),
     ("barrier", "twophase", contract_cases.undo_before_do),

@@ -13,14 +13,31 @@ from tests.integration.order.choreography_harness import EXPIRE_DEADLINES
 
 # An abandoned naive order stays pending for ever, so the tests that expect a failure do not wait long.
 ABANDONED_TIMEOUT_SECONDS = 3.0
+# CI runs the slow cases only in these modes, and the others in all.
+CI_MODES = {
+    "hold_expires": ("tcc", "twophase"),
+    "mixed_modes_share_a_product": ("tcc",),
+    "inventory_outage": ("twophase",),
+    "payment_outage": ("orchestrated", "choreographed"),
+    "shipping_outage": ("tcc",),
+    "coordinator_crash": ("orchestrated",),
+    "duplicate_messages": ("orchestrated", "tcc", "twophase"),
+}
 
 
 def _case_id(value: object) -> str:
     return getattr(value, "__name__", str(value))
 
 
-@pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
-@pytest.mark.parametrize("case", CASES, ids=_case_id)
+def _marks(case: ContractCase, coordination: str) -> list[pytest.MarkDecorator]:
+    return [] if coordination in CI_MODES.get(case.__name__, SAFE_COORDINATIONS) else [pytest.mark.sweep]
+
+
+@pytest.mark.parametrize(
+    ("case", "coordination"),
+    [pytest.param(case, mode, marks=_marks(case, mode)) for case in CASES for mode in SAFE_COORDINATIONS],
+    ids=_case_id,
+)
 def test_coordination_mode_satisfies_the_contract(
     case: ContractCase, coordination: str, harness: CoordinationHarness
 ) -> None:
@@ -41,6 +58,7 @@ def test_choreography_that_times_out_before_payment_reports_no_refund(harness: C
     assert not [text for text in descriptions if "refund" in text.lower()]
 
 
+@pytest.mark.sweep_except("rejected_by_shipping", "coordinator_crash")
 @pytest.mark.parametrize("case", FAULT_CASES, ids=_case_id)
 def test_naive_mode_violates_the_contract_under_faults(
     case: ContractCase, harness: CoordinationHarness, monkeypatch: pytest.MonkeyPatch
@@ -51,6 +69,7 @@ def test_naive_mode_violates_the_contract_under_faults(
     print(f"naive {_case_id(case)}: {raised.value}")
 
 
+@pytest.mark.sweep_except("happy_path")
 @pytest.mark.parametrize("case", NAIVE_SAFE_CASES, ids=_case_id)
 def test_naive_mode_satisfies_the_contract_without_faults(case: ContractCase, harness: CoordinationHarness) -> None:
     # Earlier tests restart services. A naive order never retries, so first wait until every participant is reachable.

@@ -136,11 +136,12 @@ def _choreography_crash_points() -> Iterator[CrashScenario]:
 
 
 def _choose_sample(points: Sequence[CrashScenario]) -> set[CrashScenario]:
-    """Return the points that CI runs: one for each service in each mode, and one of each kind.
+    """Return the points that CI runs: one for each mode, one for each service, and one of each kind.
 
-    The last point of a mode and service has the most work to resume or compensate.
+    The last point of a mode or service has the most work to resume or compensate.
     """
-    sample = set({(point.coordination, point.service): point for point in points}.values())
+    by_mode, by_service = {point.coordination: point for point in points}, {point.service: point for point in points}
+    sample = {*by_mode.values(), *by_service.values()}
     for index, kind in enumerate(sorted({point.kind for point in points} - {point.kind for point in sample})):
         candidates = [point for point in points if point.kind == kind]
         # Taking a different position for each kind spreads the sample over the modes and services.
@@ -150,12 +151,11 @@ def _choose_sample(points: Sequence[CrashScenario]) -> set[CrashScenario]:
 
 CRASH_POINTS = list(_crash_points())
 SAMPLE_POINTS = _choose_sample(CRASH_POINTS)
-# Each coordination mode can run in a separate process.
-XDIST_GROUPS = {coordination: pytest.mark.xdist_group(coordination) for coordination in (*PLANS, CHOREOGRAPHED)}
 
 
 def _marks(coordination: str, *, is_sampled: bool) -> list[pytest.MarkDecorator]:
-    return [XDIST_GROUPS[coordination], pytest.mark.sample if is_sampled else pytest.mark.sweep]
+    """Return the markers of a case. In the stage `sweep`, each coordination mode can run in a separate process."""
+    return [pytest.mark.sample] if is_sampled else [pytest.mark.sweep, pytest.mark.xdist_group(coordination)]
 
 
 def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) -> dict[str, Any]:
@@ -255,17 +255,18 @@ def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
 
 
 @pytest.mark.parametrize(
-    "suite", [pytest.param("sample", marks=pytest.mark.sample), pytest.param("sweep", marks=pytest.mark.sweep)]
-)
-@pytest.mark.parametrize(
-    "coordination", [pytest.param(coordination, marks=mark) for coordination, mark in XDIST_GROUPS.items()]
+    "coordination",
+    [
+        pytest.param(name, marks=_marks(name, is_sampled=suite == "sample"), id=f"{name}-{suite}")
+        for name, suite in product((*PLANS, CHOREOGRAPHED), ("sample", "sweep"))
+    ],
 )
 def test_audit_finds_no_violation_after_the_crashes(
-    suite: str, coordination: str, harness: CoordinationHarness, crashed_orders: dict[str, list[str]]
+    coordination: str, harness: CoordinationHarness, crashed_orders: dict[str, list[str]]
 ) -> None:
     """Check that the consistency audit finds no violation in the orders that the crash tests interrupted.
 
-    The test runs at the end of the stages `sample` and `sweep`.
+    The test runs after the sampled crashes, and after those of the stage `sweep`.
     """
     harness.audit(crashed_orders.get(coordination, []))
 

@@ -232,6 +232,7 @@ def test_a_naive_order_and_a_direct_payment_reject_the_card(harness: Coordinatio
     assert order["reason"] == direct.json()["code"] == "confirmation-required"
 
 
+@pytest.mark.sweep_except("orchestrated")
 @pytest.mark.parametrize("mode", WAITING_MODES)
 def test_waiting_orders_do_not_close_the_shop(harness: CoordinationHarness, mode: str) -> None:
     # A slot that is not released would expire only after ten minutes.

@@ -65,7 +65,9 @@ WAIT_CRASHES = [
 
 
 def _marks(case: tuple[str, ...]) -> list[pytest.MarkDecorator]:
-    return [pytest.mark.xdist_group(case[0]), pytest.mark.sample if case in SAMPLE else pytest.mark.sweep]
+    if case in SAMPLE:
+        return [pytest.mark.sample, pytest.mark.xdist_group("orchestrated")]  # With test_three_d_secure.py.
+    return [pytest.mark.sweep, pytest.mark.xdist_group(case[0])]
 
 
 @pytest.mark.parametrize(

@@ -154,6 +154,7 @@ async def test_a_decision_that_only_the_timeout_finds_completes_the_saga(system:
     assert await system.finish() == ["desk 7", "visa ada"]
 
 
+@pytest.mark.sweep_except("dropped-dropped-wait-timed-out", "issued-withdrawn-changed-mind")
 @pytest.mark.parametrize("code", ["wait-timed-out", "changed-mind"])
 @pytest.mark.parametrize(("after_cancel", "final"), [("dropped", "dropped"), ("issued", "withdrawn")])
 async def test_a_timeout_or_an_abort_leaves_no_visa(system: System, code: str, after_cancel: str, final: str) -> None:

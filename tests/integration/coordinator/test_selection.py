@@ -37,6 +37,7 @@ def declare_stays(requests: Requests = each_stay, **options: Any) -> tuple[Saga[
     return saga, rooms
 
 
+@pytest.mark.sweep_except("nights0-<lambda>", "nights1-as_tcc", "nights2-as_two_phase")
 @pytest.mark.parametrize("variant", [lambda saga: saga, Saga.as_tcc, Saga.as_two_phase])
 @pytest.mark.parametrize("nights", [(), (7,), (3, 10, 1)])
 async def test_items_and_conditions_select_the_steps_in_every_protocol(

@@ -94,6 +94,7 @@ def _rebuild_until_killed(url: str, failpoint: str) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.sweep_except("rebuild.after-batch,rebuild.after-batch")
 @pytest.mark.parametrize("failpoint", [AFTER_START, f"{AFTER_BATCH},{AFTER_BATCH}", BEFORE_SWAP, AFTER_SWAP])
 async def test_killed_rebuild_keeps_the_old_read_model_and_resumes(trips: TripService, failpoint: str) -> None:
     expected = await book(trips, "a", 6)

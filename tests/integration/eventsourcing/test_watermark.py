@@ -135,6 +135,7 @@ class ConcurrentWritersState:
     active_writers: int = WRITERS
 
 
+@pytest.mark.sweep_except("0")
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_reader_misses_no_event_of_concurrent_writers(database: Database, seed: int) -> None:
     """Check that a polling reader misses no event while concurrent writers commit and roll back at random."""

@@ -50,6 +50,13 @@ async def call(notified: list[str], unit: UnitOfWork, names: Sequence[str]) -> S
     return await call_handlers(unit, [HandlerCall("handle", partial(handle, unit, notified, name)) for name in names])
 
 
+@pytest.mark.sweep_except(
+    "handler raises-False-2",
+    "statement fails-True-0",
+    "writer raises at flush-True-4",
+    "statement fails at flush-False-2",
+    "connection is lost-True-0",
+)
 @pytest.mark.parametrize(("group_commit", "position"), [(False, 2), (True, 0), (True, 4)])
 @pytest.mark.parametrize(
     ("name", "error"),

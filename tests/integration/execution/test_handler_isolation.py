@@ -233,16 +233,28 @@ async def check_isolation(run_notes: Any, kind: Any, bad_names: Collection[str],
     assert group_commit or {setting for _, _, setting in notes} == {""}
 
 
+@pytest.mark.sweep_except(
+    "command-alone",
+    "command-grouped",
+    "action-grouped",
+    "compensation-alone",
+    "before_hook-grouped",
+    "after_hook-alone",
+    "local_step-alone",
+    "pivot-grouped",
+    "on_failure-alone",
+    "subscriber-grouped",
+    "projection-alone",
+)
 @pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
 @pytest.mark.parametrize("kind", KINDS)
 async def test_handlers_that_fail_harm_no_other_call(run_notes: Any, kind: Any, group_commit: bool) -> None:
     await check_isolation(run_notes, kind, QUICK, group_commit=group_commit)
 
 
+@pytest.mark.sweep_except("action-grouped", "pivot-alone")
 @pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
-@pytest.mark.parametrize(
-    "kind", [kind if kind in {action, pivot} else pytest.param(kind, marks=pytest.mark.sweep) for kind in KINDS]
-)
+@pytest.mark.parametrize("kind", KINDS)
 async def test_handlers_that_hang_harm_no_other_call(run_notes: Any, kind: Any, group_commit: bool) -> None:
     await check_isolation(run_notes, kind, CATALOGUE.keys() - QUICK, group_commit=group_commit)
 

@@ -47,6 +47,7 @@ def check(directory: Path, *options: str) -> tuple[int, str]:
     return result.returncode, result.stdout + result.stderr
 
 
+@pytest.mark.sweep
 def test_a_compatible_change_fails_until_it_is_accepted(main: Path, tmp_path: Path) -> None:
     missing = run_cli("check", DOCKYARD_SYSTEM=str(tmp_path / "dockyard.toml"))
     assert "does not exist: run `dockyard check --accept`" in error_message(missing, 2)

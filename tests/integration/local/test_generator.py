@@ -117,6 +117,7 @@ def test_project_has_the_snapshot_of_its_contracts(file: Path, pristine: Path) -
     assert Path(result["snapshot"]).read_text() == (pristine / SNAPSHOT_FILE_NAME).read_text()
 
 
+@pytest.mark.sweep_except("the project's")
 @pytest.mark.parametrize("configuration", ["the project's", "this repository's"])
 def test_generated_code_passes_ruff_whatever_its_name(file: Path, configuration: str) -> None:
     for letter, role in (("a", PARTICIPANT), ("z", COORDINATOR)):

@@ -124,6 +124,7 @@ async def test_postgres_runs_from_conda_forge(work_dir: Path) -> None:
     await check_serves(find_binaries(str(work_dir / "servers/bin")), work_dir)
 
 
+@pytest.mark.sweep
 async def test_postgres_runs_from_a_wheel_in_an_inaccessible_directory(work_dir: Path) -> None:
     """Check that PostgreSQL runs from a wheel installed where other users cannot enter, as in root's home."""
     closed = work_dir / "closed"

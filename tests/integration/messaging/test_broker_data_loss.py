@@ -66,6 +66,7 @@ LOSSES: dict[str, DataLossInjector] = {
 }
 
 
+@pytest.mark.sweep_except("everything", "older-entries", "next-id-taken")
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(5))
@@ -84,6 +85,7 @@ async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: Me
     assert await harness.deferred_ids(dead_lettered=True) == []
 
 
+@pytest.mark.sweep_except("stream", "middle-entry", "old-snapshot-restored")
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness: MessagingHarness) -> None:
     """Check that no event is lost or repeated if Redis loses data between two of the outbox relay's checks."""
@@ -110,6 +112,7 @@ async def test_recovers_from_loss_without_new_events(loss: str, harness: Messagi
         assert await harness.effects(group) == ids(numbered_events(5)), group
 
 
+@pytest.mark.sweep_except("everything", "metadata", "highest-id-taken")
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness: MessagingHarness) -> None:
     """Check that an outbox relay with nothing to publish still repairs a Redis stream that has lost data."""

@@ -51,6 +51,9 @@ async def reconnect(harness: MessagingHarness) -> None:
     await harness.database.ping()
 
 
+@pytest.mark.sweep_except(
+    "fewer new events-had applied them", "more new events-had not read them", "more new events-restart"
+)
 @pytest.mark.parametrize("consumers", ["had applied them", "had not read them", "restart"])
 @pytest.mark.parametrize("later", [LATER[:1], LATER], ids=["fewer new events", "more new events"])
 async def test_forgotten_events_are_not_applied(

@@ -345,6 +345,7 @@ def crash(crashes: list[int], count: int) -> None:
     raise UnavailableError("the process has crashed")
 
 
+@pytest.mark.sweep_except("commit.before-False", "commit.after-True", "call.before-True", "call.after-False")
 @pytest.mark.parametrize("is_undone", [False, True])
 @pytest.mark.parametrize("failpoint", ["commit.before", "commit.after", "call.before", "call.after"])
 async def test_an_interruption_at_any_commit_or_call_changes_nothing(

@@ -146,6 +146,7 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
         yield components
 
 
+@pytest.mark.sweep_except("order", "payment")
 @pytest.mark.parametrize("name", SERVICE_CASES)
 async def test_background_tasks_survive_every_client_error(
     name: str, make_database: DatabaseFactory, clean_redis: str
