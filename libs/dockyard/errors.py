@@ -168,8 +168,8 @@ class RejectedError(DockyardError):
 
     Attributes:
         is_stored: True if the rejection is stored under the request's idempotency key, which proves that no attempt has
-            taken effect. The framework sets it for actions and local steps. Pass it only in a `Saga.external` step, if
-            the outside system would give this answer to every attempt. Defaults to False.
+            taken effect. The framework sets it for actions and local steps. Pass it only in an external step with
+            `idempotent=True`, if the outside system would give this answer to every attempt. Defaults to False.
     """
 
     default_code = "rejected"

@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+ARGUMENT_TYPES = {"tx": "Transaction", "call": "ExternalCall", "run": "SagaRun"}
+
 
 def check_handler(function: Callable[..., Any], *parameter_names: str) -> None:
     """Check that the framework can await `function` with one positional argument for each name.
@@ -12,7 +14,7 @@ def check_handler(function: Callable[..., Any], *parameter_names: str) -> None:
     The function's own parameters may have other names.
 
     Raises:
-        TypeError: If it is not async, takes other arguments, or takes its `Transaction` in another position than `tx`.
+        TypeError: If it is not async, takes other arguments, or its annotations show that they are in another order.
     """
     name = name_of(function)
     remedy = f"declare it as `async def {name}({', '.join(parameter_names)})`"
@@ -70,11 +72,12 @@ def _check_parameters(function: Callable[..., Any], parameter_names: tuple[str, 
     except TypeError as error:
         raise TypeError(f"{name} cannot be called with ({', '.join(parameter_names)}): {error}; {remedy}") from None
     annotations = {argument: signature.parameters[parameter].annotation for parameter, argument in arguments.items()}
-    tx_annotation = annotations.get("tx", inspect.Parameter.empty)
-    if tx_annotation is inspect.Parameter.empty or _is_transaction(tx_annotation):
-        return
-    if any(map(_is_transaction, annotations.values())):
-        raise TypeError(f"the parameters of {name} are in the wrong order; {remedy}")
+    types = {
+        argument: _type_name(hint) for argument, hint in annotations.items() if hint is not inspect.Parameter.empty
+    }
+    for argument, expected in ARGUMENT_TYPES.items():
+        if types.get(argument, expected) != expected and expected in types.values():
+            raise TypeError(f"the parameters of {name} are in the wrong order; {remedy}")
 
 
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
@@ -84,7 +87,7 @@ def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
     return inspect.signature(function) if passes_on else own
 
 
-def _is_transaction(annotation: object) -> bool:
-    """Compare by name, because an annotation may be a string that cannot be evaluated yet."""
+def _type_name(annotation: object) -> str:
+    """Return the name of a class. Types are compared by name, because an annotation may be a string."""
     name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
-    return name.rpartition(".")[2] == "Transaction"
+    return name.partition("[")[0].rpartition(".")[2]

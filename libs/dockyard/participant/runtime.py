@@ -48,9 +48,11 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         labels: The descriptions in audit trails and timelines. If None, they are built from the step's name.
         options: The handlers' timeout, and whether they use group commit.
         is_external: True if the action calls an outside system.
+        is_private: True if only the service's own sagas may run the action.
     """
 
     is_external: ClassVar[bool] = False
+    is_private: ClassVar[bool] = False
 
     def __init__(
         self,
@@ -228,6 +230,11 @@ class ParticipantRuntime:
     def get_action(self, name: str) -> Action[Any, Any]:
         """Return the contract of an action. Raises `UnknownContractError` if the service does not implement it."""
         return self._get(name).action
+
+    def require_public(self, name: str) -> None:
+        """Raise `PermissionDeniedError` if only the service's own sagas may run an action."""
+        if self._get(name).is_private:
+            raise PermissionDeniedError(f"{name} is a step of a saga, and only {self.context.name} may run it")
 
     def require_compensation(self, name: str) -> None:
         """Raise `UnknownContractError` if an action has no compensation."""

@@ -31,7 +31,7 @@ There are three kinds of step:
 
 * `Saga.step` calls another service's `Action`. It takes effect at most once.
 * `Saga.local` runs in the coordinator's own database. It takes effect at most once.
-* `Saga.external` calls any other system. It runs at least once, so it must be idempotent.
+* `Saga.external` calls any other system. It is repeated with the same idempotency key until its result is stored.
 
 A saga can wait for a signal with `Saga.wait`, or for a time with `Saga.sleep`. It is then only a row in the database.
 `when=` makes a step conditional, and `Saga.for_each` calls an action for each item of a list.
@@ -42,9 +42,9 @@ Guarantees:
 
 * A started saga ends as completed or compensated, or is parked with a reason, despite crashes. If its replica fails,
   another one takes it over, and the old one can no longer write its log.
-* The log is durable at the start, at the pivot, at the decision to compensate, at each wait, condition and item list,
-  and at the end. Step results are logged lazily: after a crash the steps since the last durable point are sent again,
-  and their idempotency records return the same results.
+* The log is durable at the start, at the pivot, at the decision to compensate, at each wait, condition, item list and
+  external step, and at the end. Step results are logged lazily: after a crash the steps since the last durable point
+  are sent again, and their idempotency records return the same results.
 * Either the pivot commits or an abort does, never both.
 * Of a signal, its timeout and an abort, exactly one ends a wait, and the sender learns if its signal was first.
 

@@ -12,6 +12,7 @@ from .admin.types import TransactionStatus as TransactionStatus
 from .admin.types import TransactionSummary as TransactionSummary
 from .builder import ExternalStep as ExternalStep
 from .builder import ForEachStep as ForEachStep
+from .builder import IdempotentStep as IdempotentStep
 from .builder import LocalStep as LocalStep
 from .builder import Saga as Saga
 from .builder import WaitStep as WaitStep

@@ -1,6 +1,7 @@
 """The public API that declares a saga."""
 
 import copy
+import hashlib
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -8,23 +9,32 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from types import NoneType
-from typing import Any, Generic, Self, TypeVar, get_type_hints, overload
+from typing import Any, Generic, Literal, Self, TypeVar, get_type_hints, overload
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import WAIT_MAX, check_timedelta
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import check_handler, check_plain_function, name_of
-from dockyard.participant.action import Action
+from dockyard.participant.action import NAME_PATTERN, Action
+from dockyard.participant.external.functions import ExternalCall
 from dockyard.payloads import Codec
 from dockyard.personal_data import ERASE_ACTION_NAME, refuse_personal_data, stored_keys
-from dockyard.saga.compiler import CompiledSaga, Declaration, Variant, check_waits, compile_saga
+from dockyard.saga.compiler import (
+    ANY_COORDINATOR,
+    CompiledSaga,
+    Declaration,
+    Variant,
+    check_waits,
+    compile_saga,
+    step_action,
+)
 from dockyard.saga.definition import (
     DURATION_SECONDS_MAX,
     NOTHING_TO_UNDO,
     TIMEOUT_SECONDS,
     Condition,
     Decision,
-    ExternalStepCall,
+    IdempotentCall,
     InvalidSagaDefinitionError,
     Items,
     LocalCall,
@@ -46,7 +56,9 @@ SignalT = TypeVar("SignalT")
 
 LocalFunction = Callable[[Transaction, SagaRun[InputT]], Awaitable[ResultT]]
 LocalCompensation = Callable[[Transaction, SagaRun[InputT], ResultT], Awaitable[None]]
-ExternalFunction = Callable[[SagaRun[InputT]], Awaitable[ResultT]]
+ExternalFunction = Callable[[ExternalCall, SagaRun[InputT]], Awaitable[ResultT]]
+ExternalCompensation = Callable[[ExternalCall, SagaRun[InputT], ResultT], Awaitable[None]]
+IdempotentFunction = Callable[[SagaRun[InputT]], Awaitable[ResultT]]
 PrefetchFunction = Callable[[Transaction, Sequence[SagaRun[InputT]]], Awaitable[ResultT]]
 ConditionFunction = Callable[[SagaRun[InputT]], object]
 TimeoutFunction = Callable[[SagaRun[InputT]], timedelta | datetime]
@@ -90,9 +102,40 @@ class LocalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
 
 
 class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
-    """A saga step that calls an outside system, without a database transaction. See `Saga.external`."""
+    """A saga step that calls an outside system, and whose outcome is stored. See `Saga.external`."""
 
     def __init__(self, declaration: Declaration, step: Step, function: ExternalFunction[InputT, ResultT]) -> None:
+        assert isinstance(step.do, RemoteCall)
+        super().__init__(step.name, step.result_codec)
+        self._declaration = declaration
+        self._call = step.do
+        self._function = function
+
+    async def __call__(self, call: ExternalCall, run: SagaRun[InputT]) -> ResultT:
+        """Call the step's function directly, as a unit test does."""
+        return await self._function(call, run)
+
+    def compensate(self, function: ExternalCompensation[InputT, ResultT]) -> ExternalCompensation[InputT, ResultT]:
+        """Declare the compensation `(call, run, result)`. It runs at least once, and only if the step has returned."""
+        _check_external(function, "call", "run", "result")
+        undo = replace(self._call, operation=Operation.UNDO, build_request=None, function=function)
+        self._declaration.add_compensation(self.name, undo)
+        return function
+
+    def cancel_pending(self, function: ExternalFunction[InputT, None]) -> ExternalFunction[InputT, None]:
+        """Declare a function `(call, run)` that asks the outside system to drop the step while it is pending.
+
+        It runs if the step has raised `PendingError`, and must be compensated. See `ExternalActionHandler`.
+        """
+        check_handler(function, "call", "run")
+        self._declaration.add_cancel_pending(self.name, function)
+        return function
+
+
+class IdempotentStep(SagaStep[ResultT], Generic[InputT, ResultT]):
+    """An external step with `idempotent=True`, of which nothing is stored but the saga log. See `Saga.external`."""
+
+    def __init__(self, declaration: Declaration, step: Step, function: IdempotentFunction[InputT, ResultT]) -> None:
         super().__init__(step.name, step.result_codec)
         self._declaration = declaration
         self._function = function
@@ -101,10 +144,10 @@ class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
         """Call the step's function directly, as a unit test does."""
         return await self._function(run)
 
-    def compensate(self, function: ExternalFunction[InputT, None]) -> ExternalFunction[InputT, None]:
+    def compensate(self, function: IdempotentFunction[InputT, None]) -> IdempotentFunction[InputT, None]:
         """Declare the compensation `(run)`. It may run more than once, and also if the step never took effect."""
         check_handler(function, "run")
-        self._declaration.add_compensation(self.name, ExternalStepCall(function))
+        self._declaration.add_compensation(self.name, IdempotentCall(function))
         return function
 
 
@@ -389,6 +432,7 @@ class Saga(Generic[InputT]):
 
         return declare
 
+    @overload
     def external(
         self,
         *,
@@ -398,28 +442,63 @@ class Saga(Generic[InputT]):
         when: ConditionFunction[InputT] | None = None,
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
-    ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]:
-        """Return a decorator that adds a step `(run) -> result` that calls an outside system, without a transaction.
+        idempotent: Literal[False] = False,
+    ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]: ...
+    @overload
+    def external(
+        self,
+        *,
+        name: str = "",
+        pivot: bool = False,
+        compensate: bool = True,
+        when: ConditionFunction[InputT] | None = None,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+        idempotent: Literal[True],
+    ) -> Callable[[IdempotentFunction[InputT, ResultT]], IdempotentStep[InputT, ResultT]]: ...
+    def external(
+        self,
+        *,
+        name: str = "",
+        pivot: bool = False,
+        compensate: bool = True,
+        when: ConditionFunction[InputT] | None = None,
+        retry: RetryPolicy | None = None,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+        idempotent: bool = False,
+    ) -> Callable[[Any], SagaStep[Any]]:
+        """Return a decorator that adds a step `(call, run) -> result` that calls an outside system.
 
-        The step runs at least once: results are logged lazily, so after a crash any completed step may run again, even
-        at the same time as its compensation. Send `run.id` as the idempotency key. Raise `RejectedError` to fail the
-        saga; any other error is retried. Before the pivot, declare its compensation with `@step.compensate`.
+        The step is an external action of the coordinator's service: see `ExternalActionHandler`. Its function runs
+        without a transaction, and is repeated until it returns or raises `RejectedError`. Send `call.idempotency_key`,
+        so that the outside system recognises a repeated call. Reject only if no attempt can have had an effect.
 
-        If an earlier attempt may have taken effect, a rejected step is compensated too. Without a compensation it is
-        retried and then parked, unless the error has `is_stored=True` to say that no attempt can have had an effect.
+        The outcome is stored before the next step. Before the pivot, declare the compensation with `@step.compensate`.
+        If the outcome is unknown when the saga compensates, the call is repeated first, so the compensation always gets
+        the result. A call that keeps failing is parked as a dead letter.
 
         Args:
             name: Defaults to the function's name, with hyphens for underscores.
             pivot: Make this step the pivot.
-            compensate: Pass False if the step has no effect to reverse.
+            compensate: Pass False if the step has no effect to reverse. A failing saga then does not wait for its
+                outcome, and the call is not repeated once the saga has ended.
             when: The step's condition. See `step`.
             retry: Replaces the saga's retry policy for this step.
-            timeout_seconds: The timeout of each attempt.
+            timeout_seconds: The deadline of each call of the function or its compensation.
+            idempotent: Save the step's three commits, for a call that is idempotent by its nature, such as a lookup.
+                The function and its compensation then take only `(run)`. After a crash, even a completed step may run
+                again, at the same time as its compensation or after it. If a step without a compensation is rejected
+                after an attempt in doubt, it is retried and then parked, unless the error has `is_stored=True`.
         """
 
-        def declare(function: ExternalFunction[InputT, ResultT]) -> ExternalStep[InputT, ResultT]:
-            step = _external_step(function, name, self._next_kind(pivot=pivot), timeout_seconds)
-            return ExternalStep(self._declaration, self._add(step, retry, compensate=compensate, when=when), function)
+        def declare(function: Any) -> SagaStep[Any]:
+            kind = self._next_kind(pivot=pivot)
+            if idempotent:
+                step = _idempotent_step(function, name, kind, timeout_seconds)
+            else:
+                step = self._external_step(function, name, kind, timeout_seconds)
+            step = self._add(step, retry, compensate=compensate, when=when)
+            return (IdempotentStep if idempotent else ExternalStep)(self._declaration, step, function)
 
         return declare
 
@@ -563,14 +642,15 @@ class Saga(Generic[InputT]):
         """
         codec = self._declaration.input_codec
         run = SagaRun(codec, self._variant.mode, transaction_id, codec.to_json(saga_input), {})
-        declared = (step for step in self._declaration.steps.values() if isinstance(step.do, RemoteCall))
+        remote = (step for step in self._declaration.steps.values() if isinstance(step.do, RemoteCall))
+        declared = (step for step in remote if not step.is_external)
         selected = (expand(step, select(step, run)) if step.selector else [step] for step in declared)
         calls = (step.do for steps in selected for step in steps if isinstance(step.do, RemoteCall))
         return [(call.action, call.build_request(run)) for call in calls if call.build_request]
 
-    def compile(self) -> CompiledSaga:
+    def compile(self, coordinator: str = ANY_COORDINATOR) -> CompiledSaga:
         """Check the declaration and build its plan. `Service.coordinator` calls this, and no step can follow it."""
-        return compile_saga(self._declaration, self._variant)
+        return compile_saga(self._declaration, self._variant, coordinator)
 
     def _derive(self, variant: Variant) -> Self:
         if self._variant.mode is not ExecutionMode.IMMEDIATE:
@@ -587,6 +667,22 @@ class Saga(Generic[InputT]):
         if pivot and self._declaration.open_group:
             raise self._error("the pivot cannot be in a parallel block")
         return StepKind.PIVOT if pivot else StepKind.RETRIABLE if earlier_pivot else StepKind.COMPENSATABLE
+
+    def _external_step(
+        self, function: ExternalFunction[InputT, Any], name: str, kind: StepKind, timeout_seconds: float
+    ) -> Step:
+        _check_external(function, "call", "run")
+        name, codec = name or _step_name_of(function), _result_codec_of(function)
+        if not NAME_PATTERN.fullmatch(name) or len(name) > DECLARED_NAME_LENGTH_MAX:
+            raise self._error(f"{name}: pass a `name` of at most {DECLARED_NAME_LENGTH_MAX} letters, digits, - and _")
+        action_name = f"{self.name}-v{self.version}-{name}"
+        if not NAME_PATTERN.fullmatch(action_name):
+            action_name = f"{name[:40]}-{hashlib.sha256(action_name.encode()).hexdigest()[:16]}"
+        action = step_action(ANY_COORDINATOR, action_name, codec)
+        call = RemoteCall(
+            action, name, build_request=lambda _: None, timeout_seconds=timeout_seconds, function=function
+        )
+        return Step(name, call, kind=kind, result_codec=codec)
 
     def _add_wait(self, step: Step, timeout: object, when: ConditionFunction[InputT] | None) -> None:
         if callable(timeout):
@@ -666,7 +762,17 @@ def _local_step(function: LocalFunction[Any, Any], name: str, kind: StepKind, ti
     return Step(call.key, call, kind=kind, result_codec=codec)
 
 
-def _external_step(function: ExternalFunction[Any, Any], name: str, kind: StepKind, timeout_seconds: float) -> Step:
+def _check_external(function: Callable[..., Any], *parameter_names: str) -> None:
+    try:
+        check_handler(function, *parameter_names)
+    except TypeError as error:
+        raise TypeError(
+            f"{error}. To keep a function that takes only `run`, pass `idempotent=True` to `external`: do so if the"
+            " call is idempotent by its nature, and in a version whose sagas began with such a function"
+        ) from None
+
+
+def _idempotent_step(function: IdempotentFunction[Any, Any], name: str, kind: StepKind, timeout_seconds: float) -> Step:
     check_handler(function, "run")
     codec = _result_codec_of(function)
 
@@ -674,7 +780,7 @@ def _external_step(function: ExternalFunction[Any, Any], name: str, kind: StepKi
         return codec.to_json(await function(run))
 
     return Step(
-        name or _step_name_of(function), ExternalStepCall(handler, timeout_seconds), kind=kind, result_codec=codec
+        name or _step_name_of(function), IdempotentCall(handler, timeout_seconds), kind=kind, result_codec=codec
     )
 
 

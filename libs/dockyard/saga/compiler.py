@@ -13,6 +13,7 @@ from typing import Any
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.execution.barrier import Operation
+from dockyard.participant.action import Action
 from dockyard.payloads import Codec
 from dockyard.saga.definition import (
     NOTHING_TO_UNDO,
@@ -35,6 +36,8 @@ from dockyard.transaction import Transaction
 
 Hook = Callable[[Transaction, SagaRun[Any]], Awaitable[None]]
 
+# The service of the external steps while a saga is declared or simulated.
+ANY_COORDINATOR = "coordinator"
 # The step that records the decision if the application's pivot does not.
 DECISION_STEPS = {
     ExecutionMode.IMMEDIATE: "decide",
@@ -65,17 +68,24 @@ class Declaration:
 
     def add_compensation(self, name: str, call: Any) -> None:
         """Give a step its compensation, with the timeout of its action. Raises `InvalidSagaDefinitionError`."""
-        step = self.steps[name]
-        if self.is_compiled:
-            raise InvalidSagaDefinitionError(f"declare the compensation of {name} before `service.coordinator`")
+        step = self._get_compensatable(name, "the compensation")
         if step.compensation is not None:
             raise InvalidSagaDefinitionError(f"step {name} already has a compensation")
+        self.steps[name] = replace(step, undo=replace(call, timeout_seconds=step.do.timeout_seconds))
+
+    def add_cancel_pending(self, name: str, function: Callable[..., Awaitable[None]]) -> None:
+        """Give an external step the function that cancels its pending call. Raises `InvalidSagaDefinitionError`."""
+        self.steps[name] = replace(self._get_compensatable(name, "`cancel_pending`"), cancel_pending=function)
+
+    def _get_compensatable(self, name: str, function: str) -> Step:
+        step = self.steps[name]
+        if self.is_compiled:
+            raise InvalidSagaDefinitionError(f"declare {function} of {name} before `service.coordinator`")
         if step.kind is not StepKind.COMPENSATABLE or step.undo is NOTHING_TO_UNDO:
             raise InvalidSagaDefinitionError(
-                f"the compensation of {name} would never run: the step is not before the pivot,"
-                " or has `compensate=False`"
+                f"{function} of {name} would never run: the step is not before the pivot, or has `compensate=False`"
             )
-        self.steps[name] = replace(step, undo=replace(call, timeout_seconds=step.do.timeout_seconds))
+        return step
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,8 +132,8 @@ class CompiledSaga:
                 step.result_codec.from_json(results[step.name])
 
 
-def compile_saga(declaration: Declaration, variant: Variant) -> CompiledSaga:
-    """Build the plan of one variant of a saga, and close its declaration.
+def compile_saga(declaration: Declaration, variant: Variant, coordinator: str) -> CompiledSaga:
+    """Build the plan of one variant of a saga for the service `coordinator`, and close its declaration.
 
     Raises:
         InvalidSagaDefinitionError: If the saga could leave work half done or never finish.
@@ -134,7 +144,7 @@ def compile_saga(declaration: Declaration, variant: Variant) -> CompiledSaga:
     declaration.is_compiled = True
     plan = SagaPlan(
         variant.name,
-        tuple(_with_local_options(step, declaration) for step in _arrange_steps(declaration, variant)),
+        tuple(_with_saga_options(step, declaration, coordinator) for step in _arrange_steps(declaration, variant)),
         variant.version,
         variant.concurrency_max,
         variant.outage_wait_seconds,
@@ -142,6 +152,11 @@ def compile_saga(declaration: Declaration, variant: Variant) -> CompiledSaga:
         declaration.input_codec,
     )
     return CompiledSaga(plan, declaration)
+
+
+def step_action(coordinator: str, name: str, result_codec: Codec[Any]) -> Action[None, Any]:
+    """Return the contract of the action that runs an external step."""
+    return Action(coordinator, name, request=NoneType, result=result_codec.type)
 
 
 def check_waits(declaration: Declaration, variant: Variant) -> None:
@@ -227,10 +242,12 @@ def _pivot_steps(pivot: Step | None, declaration: Declaration, variant: Variant,
     return [pivot] if is_first else [Step(name, decide, NOTHING_TO_UNDO, retry=declaration.retry), pivot]
 
 
-def _with_local_options(step: Step, declaration: Declaration) -> Step:
-    """Pass the options of the whole saga to a step's local calls. `prefetch` may be declared after the step."""
+def _with_saga_options(step: Step, declaration: Declaration, coordinator: str) -> Step:
+    """Pass to a step's calls what is not known when the step is declared, such as `prefetch` and the coordinator."""
 
     def configure(call: Any) -> Any:
+        if isinstance(call, RemoteCall) and call.function is not None:
+            return replace(call, action=step_action(coordinator, call.action.name, step.result_codec))
         if not isinstance(call, LocalCall):
             return call
         prefetch = declaration.prefetch if call.handler else None

@@ -69,13 +69,13 @@ async def open_coordinator(
     return RunningCoordinator(context, await register_sagas(context, sagas), source, participants)
 
 
-def compile_sagas(sagas: Sequence[Saga[Any]]) -> dict[tuple[str, int], CompiledSaga]:
-    """Compile sagas, and return them by name and version. Raises `InvalidSagaDefinitionError`."""
+def compile_sagas(coordinator: str, sagas: Sequence[Saga[Any]]) -> dict[tuple[str, int], CompiledSaga]:
+    """Compile a service's sagas, and return them by name and version. Raises `InvalidSagaDefinitionError`."""
     compiled: dict[tuple[str, int], CompiledSaga] = {}
     for saga in sagas:
         if (saga.name, saga.version) in compiled:
             raise InvalidSagaDefinitionError(f"version {saga.version} of saga {saga.name} is declared twice")
-        compiled[saga.name, saga.version] = saga.compile()
+        compiled[saga.name, saga.version] = saga.compile(coordinator)
         declare_failpoints(*saga_failpoints(compiled[saga.name, saga.version].plan))
     return compiled
 

@@ -85,6 +85,7 @@ class RemoteCall:
         needs_compensation: True if the saga may have to compensate the action, so the participant must be able to.
         timeout_seconds: The timeout of each attempt.
         hold_timeout_ms: How long a hold lasts before its participant asks for the outcome. 0 selects its default.
+        function: For an external step, the application's function. `action` then belongs to the coordinator.
     """
 
     action: Action[Any, Any]
@@ -95,6 +96,7 @@ class RemoteCall:
     needs_compensation: bool = False
     timeout_seconds: float = TIMEOUT_SECONDS
     hold_timeout_ms: int = 0
+    function: Callable[..., Awaitable[Any]] | None = None
 
     @property
     def participant(self) -> str:
@@ -134,8 +136,8 @@ class LocalCall:
 
 
 @dataclass(frozen=True, slots=True)
-class ExternalStepCall:
-    """A function that runs outside any transaction, and returns its result as built-in types."""
+class IdempotentCall:
+    """A function that runs without a transaction or an idempotency record, and returns its result as built-in types."""
 
     participant: ClassVar[str] = EXTERNAL
 
@@ -165,7 +167,7 @@ class WaitCall:
     timeout_seconds: float = TIMEOUT_SECONDS
 
 
-SagaCall = RemoteCall | LocalCall | ExternalStepCall | WaitCall
+SagaCall = RemoteCall | LocalCall | IdempotentCall | WaitCall
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +230,7 @@ class Step(SagaStep[Any]):
         item_of: For the step of an item, the name of its `for_each` step.
         parallel_max: How many items of one `for_each` step are sent at once.
         on_pending: Takes effect once, when the participant first answers that the action is pending.
+        cancel_pending: For an external step, the application's function that cancels its pending call.
     """
 
     name: str
@@ -246,6 +249,12 @@ class Step(SagaStep[Any]):
     item_of: str = ""
     parallel_max: int = 1
     on_pending: LocalCall | None = None
+    cancel_pending: Callable[..., Awaitable[None]] | None = None
+
+    @property
+    def is_external(self) -> bool:
+        """True for an external step that runs as an action. See `dockyard.saga.external_steps`."""
+        return isinstance(self.do, RemoteCall) and self.do.function is not None
 
     @property
     def declared_name(self) -> str:

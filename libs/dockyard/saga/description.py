@@ -21,10 +21,11 @@ class StepDescription(TypedDict):
         stage: The position in the execution order, from 0. Steps with the same stage run in parallel.
         kind: `compensatable`, `pivot` or `retriable`.
         participant: The service that is called, or `(local)`, `(external)` or `(wait)`.
-        action: The name of the participant's action. `signal` or `sleep` for a wait, and otherwise empty.
+        action: The name of the participant's action. `signal` or `sleep` for a wait, `recorded` for an external step
+            without `idempotent=True`, and otherwise empty.
         key: The name of the step in idempotency records.
         operation: `do`, `confirm` or `undo`.
-        mode: `immediate`, `reserve` (TCC) or `prepare` (two-phase commit). Empty for a local or external step.
+        mode: `immediate`, `reserve` (TCC) or `prepare` (two-phase commit). Empty for a step that calls no action.
         has_compensation: Whether the step is compensated. For the first step, whether the saga has `on_failure`.
         selector: `when` or `for_each`. Omitted for a step that always runs once.
     """
@@ -79,6 +80,8 @@ def _describe_step(step: Step, stage: int) -> StepDescription:
     )
     if isinstance(call, WaitCall):
         description["action"] = "signal" if call.has_signal else "sleep"
+    if step.is_external:
+        description["participant"], description["action"] = EXTERNAL, "recorded"
     if step.selector is not None:
         description["selector"] = "when" if isinstance(step.selector, Condition) else "for_each"
     return description
@@ -103,8 +106,10 @@ def _find_step_differences(old: StepDescription, new: StepDescription) -> Iterat
 def _format_call(step: StepDescription) -> str:
     if step["participant"] == WAIT:
         return "a sleep" if step["action"] == "sleep" else "a wait for a signal"
-    if step["participant"] in {LOCAL, EXTERNAL}:
-        return "a local function" if step["participant"] == LOCAL else "an external function"
+    if step["participant"] == EXTERNAL:
+        return f"an external step {'without' if step['action'] else 'with'} `idempotent=True`"
+    if step["participant"] == LOCAL:
+        return "a local function"
     return f"{step['participant']}.{step['action']} ({step['operation']}, {step['mode']})"
 
 

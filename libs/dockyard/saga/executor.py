@@ -7,7 +7,7 @@ A saga waits for a durable log write at four points: its start (in the caller's 
 pivot, the decision to compensate or to park, and its end. Step results are written lazily, because a participant
 returns its stored result when a command is repeated. A pivot or last compensation whose effect is in the log's own
 database commits together with its log entries, in its own transaction (`LocalStepCommitter`). The other writes of many
-sagas share one transaction, in which no application code runs.
+sagas share one transaction, in which no application code runs. The log is also written before an external step.
 
 A saga whose steps are pending is suspended: its run ends, and it is only a row until a replica wakes it up.
 
@@ -70,7 +70,7 @@ from dockyard.saga.log_entries import (
     UndoFailed,
     WokeUp,
 )
-from dockyard.saga.selection import apply_selections
+from dockyard.saga.selection import apply_saga_id, apply_selections
 from dockyard.saga.state_machine import (
     COMPENSATED,
     COMPLETED,
@@ -465,7 +465,7 @@ class SagaExecutor:
         if saga is None:
             return
         spans = SagaSpanRecorder(instance, saga.mode)
-        run = _SagaRunState(instance, saga, token, self._clock.monotonic(), spans)
+        run = _SagaRunState(instance, apply_saga_id(saga, instance.saga_id), token, self._clock.monotonic(), spans)
         self._runs[instance.saga_id] = run
         metrics.SAGAS_RUNNING.set(len(self._runs))
         self._group.create_task(self._drive(run, stored))
@@ -535,6 +535,8 @@ class SagaExecutor:
 
     async def _perform(self, run: _SagaRunState, actions: Sequence[ExecutorInstruction]) -> None:
         first = actions[0]
+        if run.unsaved and any(_calls_external_step(run.saga, action) for action in actions):
+            await self._save(run)  # Its function gets the earlier results from the log.
         if plan := self._plan_local_commit(run, actions):
             await self._commit_locally(run, *plan)
         elif isinstance(first, WriteLogInstruction):
@@ -789,6 +791,10 @@ class SagaExecutor:
             metrics.SAGA_WRITES_FENCED.labels(TAKEN_OVER).inc()
         run.stale = run.stale or log_append is not None
         return ConflictError("this process no longer owns the saga", code="saga-ownership-lost") if run.stale else None
+
+
+def _calls_external_step(saga: SagaPlan, action: ExecutorInstruction) -> bool:
+    return isinstance(action, RunStepInstruction) and saga.step(action.step).is_external
 
 
 def _restore(run: _SagaRunState, records: Sequence[LogRecord]) -> None:

@@ -27,7 +27,7 @@ from dockyard.execution.results import NO_EFFECT, NewCall, Outcome, StoredResult
 from dockyard.execution.watchdog import HandlerCall, run_handler
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga import decisions
-from dockyard.saga.definition import LOCAL, Decision, ExternalStepCall, LocalCall, SagaCall
+from dockyard.saga.definition import LOCAL, Decision, IdempotentCall, LocalCall, SagaCall
 from dockyard.saga.log import LogAppendRequest
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import SagaRun
@@ -78,15 +78,15 @@ class LocalStepRunner:
         return _to_result(await self._executors[key].submit(work, key=work.run.saga_id))
 
 
-class ExternalStepRunner:
-    """The participant for external steps, which calls their functions without a transaction."""
+class IdempotentStepRunner:
+    """The participant for external steps with `idempotent=True`, which only calls their functions."""
 
     def __init__(self, settings: ServiceSettings) -> None:
         self._settings = settings
 
     async def execute(self, call: SagaCall, context: CommandContext) -> Any:
         """Call an external step's function, and return its result as built-in types."""
-        assert isinstance(call, ExternalStepCall) and context.run is not None
+        assert isinstance(call, IdempotentCall) and context.run is not None
         # The step's own timeout applies. It counts as an outage of the outside system.
         handler_call = HandlerCall(context.step, partial(call.handler, context.run), math.inf)
         return await run_handler(self._settings, None, handler_call)

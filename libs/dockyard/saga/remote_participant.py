@@ -354,7 +354,7 @@ class _OwnActions:
     """The coordinator's own participant. As at a remote one, a command goes on when its saga stops waiting for it."""
 
     def __init__(self, context: ServiceContext) -> None:
-        self._execute = ActionDispatcher(context.get(ParticipantRuntime)).execute
+        self._execute = ActionDispatcher(context.get(ParticipantRuntime), is_local=True).execute
         self._running: set[asyncio.Task[participant_pb2.Result]] = set()
 
     async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:

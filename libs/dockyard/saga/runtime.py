@@ -28,7 +28,7 @@ from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import EXTERNAL, LOCAL, WAIT, Decision, WaitCall
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.isolation_detector import IsolationDetector
-from dockyard.saga.local_steps import ExternalStepRunner, LocalStepRunner
+from dockyard.saga.local_steps import IdempotentStepRunner, LocalStepRunner
 from dockyard.saga.log import ENDED, PARKED, RUNNING, WAITING, SagaInstance, StoredSaga
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from dockyard.saga.remote_participant import open_participant
@@ -125,7 +125,7 @@ class CoordinatorRuntime:
             {f"{name} {version}": saga.plan for (name, version), saga in sagas.items()},
             {
                 LOCAL: local_steps,
-                EXTERNAL: ExternalStepRunner(settings),
+                EXTERNAL: IdempotentStepRunner(settings),
                 WAIT: waits.WaitRunner(context.database),
                 **self.participants,
             },

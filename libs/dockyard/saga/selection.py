@@ -28,6 +28,28 @@ def item_step_name(declared_name: str, key: str) -> str:
     return f"{declared_name}:{suffix}"
 
 
+def external_step_key(name: str, saga_id: str) -> str:
+    """Return an external step's name in idempotency records, such as `notify:cancel` for the saga `trip_1/cancel`."""
+    suffix = saga_id.partition("/")[2]
+    return item_step_name(name, suffix) if suffix else name
+
+
+def apply_saga_id(plan: SagaPlan, saga_id: str) -> SagaPlan:
+    """Return the plan of one saga, whose external steps share no key with another saga of its transaction."""
+
+    def with_own_key(step: Step) -> Step:
+        if not step.is_external:
+            return step
+        key = external_step_key(step.name, saga_id)
+        return replace(step, do=_with_key(step.do, key), undo=_with_key(step.undo, key))
+
+    return replace(plan, steps=tuple(map(with_own_key, plan.steps))) if "/" in saga_id else plan
+
+
+def _with_key(call: Any, key: str) -> Any:
+    return replace(call, key=key) if isinstance(call, RemoteCall) else call
+
+
 def select(step: Step, run: SagaRun[Any]) -> SelectionEntry:
     """Call a step's selector, and return the log entry for its result.
 
@@ -87,7 +109,7 @@ def _item_step(step: Step, entry: ItemsDecided, index: int) -> Step:
         step,
         name=item_step_name(step.name, entry.keys[index]),
         do=do,
-        undo=replace(step.undo, key=key) if isinstance(step.undo, RemoteCall) else step.undo,
+        undo=_with_key(step.undo, key),
         group=step.group or f"items of {step.name}",
         selector=None,
         item_of=step.name,

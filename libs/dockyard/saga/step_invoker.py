@@ -25,6 +25,7 @@ from dockyard.errors import (
     UnknownContractError,
 )
 from dockyard.execution.barrier import Operation
+from dockyard.participant.external.executor import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock
@@ -297,7 +298,11 @@ class StepInvoker:
 
     def _timeout_seconds(self, call: SagaCall) -> float | None:
         """Return None for a local call: its participant applies the timeout, and rolls the transaction back."""
-        return None if isinstance(call, LocalCall) else call.timeout_seconds + self._breakpoint_seconds
+        if isinstance(call, LocalCall):
+            return None
+        # The timeout of an external step is that of its function, which has a commit before and after it.
+        margin_seconds = ATTEMPT_MARGIN_SECONDS if isinstance(call, RemoteCall) and call.function else 0.0
+        return call.timeout_seconds + margin_seconds + self._breakpoint_seconds
 
 
 def _with_request(call: SagaCall, state: SagaState, context: CommandContext, clock: Clock) -> CommandContext:

@@ -34,7 +34,7 @@ from dockyard.saga.log_entries import (
     UndoFailed,
 )
 from dockyard.saga.run import PendingStep, transaction_id_of
-from dockyard.saga.selection import apply_selections
+from dockyard.saga.selection import apply_saga_id, apply_selections
 from dockyard.saga.state_machine import (
     COMPLETED,
     FORCED,
@@ -93,7 +93,8 @@ class SagaTarget:
     def of(cls, saga: CompiledSaga, stored: StoredSaga) -> "SagaTarget":
         """Create the target from a stored saga. Its plan has the steps that the saga has selected so far."""
         entries = [record.entry for record in stored.records]
-        return cls(replace(saga, plan=apply_selections(saga.plan, entries)), stored, fold(entries))
+        plan = apply_selections(apply_saga_id(saga.plan, stored.instance.saga_id), entries)
+        return cls(replace(saga, plan=plan), stored, fold(entries))
 
     @property
     def waits_for(self) -> str:

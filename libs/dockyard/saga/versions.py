@@ -110,7 +110,7 @@ class DeclaredSagas:
         self.hashes = {key: _hash(steps) for key, steps in self.steps.items()}
         self._runnable = {(*key, steps_hash): sagas[key] for key, steps_hash in self.hashes.items()}
         for key, steps in self.steps.items():
-            if first_declarations[key] == steps:
+            if first_declarations.get(key) == steps:
                 self._runnable[*key, FIRST_DECLARATION] = sagas[key]
 
     def find(self, saga: str, version: int, steps_hash: str) -> CompiledSaga | None:
@@ -129,7 +129,13 @@ class DeclaredSagas:
             return []
         if key not in self.sagas:
             return ["the version is not declared"]
-        differences = find_differences(unfinished.steps, self.steps[key]) if unfinished.steps else []
+        if unfinished.steps:
+            differences = find_differences(unfinished.steps, self.steps[key])
+        else:
+            external = (step.name for step in self.sagas[key].plan.steps if step.is_external)
+            differences = [
+                f"step {name} needs `idempotent=True` for the sagas of an earlier release" for name in external
+            ]
         return differences or ["the steps have changed"]
 
 
@@ -180,9 +186,12 @@ async def _insert_versions(connection: Connection, sagas: Mapping[SagaVersion, C
     """Store the steps that are not stored yet, and return the versions that had no declaration before."""
     new_versions = set()
     for name, version in sorted(sagas):  # So that replicas that start together lock the rows in the same order.
-        steps = describe_steps(sagas[name, version].plan)
+        plan = sagas[name, version].plan
+        steps = describe_steps(plan)
         row = {"saga": name, "version": version, "steps": json.dumps(steps)}
-        if await connection.count(INSERT_VERSION, {**row, "steps_hash": FIRST_DECLARATION}):
+        # A saga without a hash has no records of its external steps, so their compensations would be left out.
+        fits_older_sagas = not any(step.is_external for step in plan.steps)
+        if fits_older_sagas and await connection.count(INSERT_VERSION, {**row, "steps_hash": FIRST_DECLARATION}):
             new_versions.add((name, version))
         await connection.execute(INSERT_VERSION, {**row, "steps_hash": _hash(steps)})
     return new_versions

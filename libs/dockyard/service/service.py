@@ -82,6 +82,7 @@ from dockyard.saga.admin.types import TransactionSource
 from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
+from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
 from dockyard.service.grpc_apis import DeclaredServicer, GrpcApis
@@ -456,13 +457,17 @@ class Service(Generic[S]):
         """
         if any(servicer.name == COORDINATOR_SERVICE for servicer in self._servicers):
             raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas in one call")
-        compiled = compile_sagas(sagas)
+        compiled = compile_sagas(self.name, sagas)
         for tracker in choreographies:
             self.resource(tracker.open)
         if choreographies:
             transactions = ChoreographySource(lambda: self.context, choreographies, transactions)
         participants = [step.action.participant for tracker in choreographies for step in tracker.steps]
         running = self.resource(lambda context: open_coordinator(context, compiled, transactions, participants))
+        for step in list_external_steps(compiled.values()):
+            step_action = ExternalStepAction(lambda: self.context, lambda: running().runtime, step)
+            self._reserve_name(step_action.action.name)
+            self.resource(step_action.start)
         self._readiness_checks.append(lambda: running().runtime.isolation.check())  # noqa: PLW0108  (late binding)
         self.admin_app.include_router(transaction_router(lambda: running().admin))
         self.add_servicer(

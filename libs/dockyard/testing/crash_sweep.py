@@ -6,6 +6,7 @@ from typing import Any
 from dockyard.core.context import commit_failpoints
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.execution.barrier import Operation
+from dockyard.participant.external.executor import call_failpoints
 from dockyard.participant.two_phase import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
 from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga
@@ -24,8 +25,9 @@ def crash_points(
     """List the crash points that one run of a saga passes, as `(service, point)` pairs for `RunningSystem.crash_at`.
 
     The points lie before and after the commit that starts the saga, each step, each durable write to the saga log, and
-    each participant's first commit. `ParticipantContract` covers the participants' later commits. If a run passes a
-    point twice, as the items of a `for_each` step do, the service is killed the first time.
+    each participant's first commit, and the call and both commits of each external step. `ParticipantContract` covers
+    the participants' later commits. If a run passes a point twice, as the items of a `for_each` step do, the service is
+    killed the first time.
 
     Args:
         saga: A saga, or its `as_tcc()` or `as_two_phase()` variant. All its steps must be declared.
@@ -40,7 +42,7 @@ def crash_points(
     Raises:
         ValueError: If the saga has no step with one of the names in `skipped`.
     """
-    compiled = saga.compile()
+    compiled = saga.compile(coordinator)
     steps = _without_skipped(compiled, skipped)
     if compensating:
         steps = [step for step in steps if step.kind is StepKind.COMPENSATABLE]
@@ -49,12 +51,14 @@ def crash_points(
     if compensating:
         calls = [f"call:{step.name}.undo" for step in reversed(steps) if step.compensation]
         events = [*(["write:WokeUp"] if suspends else []), "write:UndoDecided", *calls, "write:Ended"]
-        return [(coordinator, point) for point in _around(*events)]
+        points = [*_around(*events), *_external_points(coordinator, steps, Operation.UNDO)]
+        return [(coordinator, point) for point in points]
     # The first step of every plan does nothing.
     calls = [f"call:{step.name}.do" for step in steps[1:]]
     writes = [*selection_writes(compiled.plan), *(WAIT_WRITES if suspends else ()), "PivotDecided", "Ended"]
     points = [*commit_failpoints(coordinator), *_around(*calls, *(f"write:{write}" for write in writes))]
-    return [*((coordinator, point) for point in points), *dict.fromkeys(_participant_points(steps))]
+    points += _external_points(coordinator, steps, Operation.DO)
+    return list(dict.fromkeys([*((coordinator, point) for point in points), *_participant_points(steps)]))
 
 
 def _without_skipped(saga: CompiledSaga, skipped: Collection[str]) -> list[Step]:
@@ -67,6 +71,15 @@ def _without_skipped(saga: CompiledSaga, skipped: Collection[str]) -> list[Step]
 
 def _around(*events: str) -> list[str]:
     return [f"saga.{when}-{event}" for event in events for when in ("before", "after")]
+
+
+def _external_points(coordinator: str, steps: Iterable[Step], operation: Operation) -> Iterator[str]:
+    """Yield the points around each external step's call, and around the commits of its intent and its result."""
+    commits, calls = commit_failpoints(coordinator), call_failpoints(coordinator)
+    for step in steps:
+        if step.is_external and (operation is Operation.DO or step.compensation):
+            for point in (*commits, *calls, *(f"{calls[1]},{commit}" for commit in commits)):
+                yield f"saga.before-call:{step.name}.{operation},{point}"
 
 
 def _participant_points(steps: Iterable[Step]) -> Iterator[tuple[str, str]]:

@@ -97,10 +97,10 @@ class ScriptedParticipants:
             return await self._call_local(call, step, context, context.run)
         if not isinstance(call, RemoteCall):
             return self._answer(step, context, context.run)
-        if call.build_request is not None:
+        if call.build_request is not None and not call.function:
             self.requests.append((context.step, call.action.request_codec.decode(context.request)))
         try:
-            return self._answer(step, context, dict(self.requests).get(context.step))
+            return self._answer(step, context, context.run if call.function else dict(self.requests).get(context.step))
         except RejectedError as rejection:
             raise _stored(rejection) from None
         except PendingError as pending:

@@ -66,7 +66,7 @@ def _describe_timers(service: Service[Any]) -> Iterator[tuple[str, Payload]]:
 def _describe_saga(plan: SagaPlan, system_services: Collection[str]) -> SagaContract:
     requests, results = {}, {}
     for step in plan.steps:
-        if isinstance(step.do, RemoteCall):
+        if isinstance(step.do, RemoteCall) and not step.is_external:
             sends_request = step.do.build_request is not None or step.selector is not None
             if step.do.participant in system_services or not sends_request:
                 continue

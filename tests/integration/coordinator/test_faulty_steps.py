@@ -124,7 +124,7 @@ async def test_saga_that_a_replica_cannot_decode_is_left_to_others_for_a_while(
 async def test_result_that_the_log_cannot_store_fails_its_step(settings: ServiceSettings) -> None:
     saga = new_saga()
 
-    @saga.external(compensate=False)
+    @saga.external(idempotent=True, compensate=False)
     async def fetch(run: SagaRun[Note]) -> Note:
         return Note("a\0b")
 
@@ -141,7 +141,7 @@ async def test_result_that_the_log_cannot_store_fails_its_step(settings: Service
 async def test_error_message_with_a_nul_character_is_logged(settings: ServiceSettings, error: Exception) -> None:
     saga = new_saga()
 
-    @saga.external(compensate=False)
+    @saga.external(idempotent=True, compensate=False)
     async def fetch(run: SagaRun[Note]) -> None:
         raise error
 

@@ -39,7 +39,7 @@ async def test_one_process_saga_needs_only_a_database(settings: ServiceSettings)
     async def quote(tx: Transaction, run: SagaRun[Transfer]) -> Transfer:
         return Transfer(run.input.amount + 1)
 
-    @transfer.external()
+    @transfer.external(idempotent=True)
     async def debit(run: SagaRun[Transfer]) -> None:
         calls.append(f"debit {run[quote].amount}")
 

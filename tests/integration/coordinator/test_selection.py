@@ -147,7 +147,7 @@ async def test_skipped_step_is_not_compensated_and_a_failing_condition_compensat
     saga, calls = new_saga(), list[str]()
     for name, runs in (("kept", True), ("skipped", False)):
 
-        @saga.external(name=name, when=lambda run, runs=runs: runs)  # type: ignore[misc]
+        @saga.external(idempotent=True, name=name, when=(lambda run: True) if runs else (lambda run: False))
         async def send(run: SagaRun[Application], name: str = name) -> None:
             calls.append(name)
 

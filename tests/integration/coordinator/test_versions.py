@@ -47,7 +47,9 @@ class Release(Trips):
             async def reach(run: SagaRun[TripRequest], point: str = step) -> None:
                 await self.reach(point)
 
-            saga.external(name=step, pivot=step == "pay", compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS)(reach)
+            saga.external(
+                idempotent=True, name=step, pivot=step == "pay", compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS
+            )(reach)
         return saga
 
     @property

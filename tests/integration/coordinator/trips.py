@@ -203,7 +203,7 @@ class Trips(Script):
         prepaid = self._new_saga("prepaid-trip")
         prepaid.step(RESERVE_ROOM, _room_request, timeout_seconds=WAIT_TIMEOUT_SECONDS)
 
-        @prepaid.external(pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        @prepaid.external(idempotent=True, pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
         async def pay(run: SagaRun[TripRequest]) -> None:
             await self.reach("pay")
 

@@ -53,7 +53,7 @@ def take(stock: Stock, quantity: int) -> Before:
 
 
 def add_shipping_step(saga: Saga[Order], book_shipment: BookShipment) -> None:
-    saga.external(compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS)(book_shipment)
+    saga.external(idempotent=True, compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS)(book_shipment)
 
 
 def restoring_checkout(book_shipment: BookShipment) -> Saga[Order]:

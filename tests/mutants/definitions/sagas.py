@@ -6,12 +6,34 @@ STATE_MACHINE = "tests/unit/saga/test_state_machine.py"
 UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py"
 CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
 VERSIONS = "tests/integration/coordinator/test_versions.py"
+EXTERNAL_STEPS = "tests/integration/coordinator/test_external_steps.py"
 COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
 SAGA_LOG = "tests/conformance/test_saga_log.py"
 WAITING_MODEL = "tests/unit/saga/test_waiting_model.py::test_invariants_hold_in_every_reachable_state"
 WAITING_SIMULATION = "tests/simulation/test_waiting_saga_faults.py"
 
 MUTANTS = (
+    Mutant(
+        "external steps: the earlier results are not in the log when the function reads them",
+        "libs/dockyard/saga/executor.py",
+        "if run.unsaved and any(_calls_external_step(run.saga, action) for action in actions):",
+        "if False:",
+        (f"{EXTERNAL_STEPS}::test_each_saga_of_a_transaction_makes_its_own_call",),
+    ),
+    Mutant(
+        "external steps: the sagas of a transaction share their keys",
+        "libs/dockyard/saga/selection.py",
+        "item_step_name(name, suffix) if suffix else name",
+        "name",
+        (f"{EXTERNAL_STEPS}::test_each_saga_of_a_transaction_makes_its_own_call",),
+    ),
+    Mutant(
+        "external steps: a saga without records is continued as if it had them",
+        "libs/dockyard/saga/versions.py",
+        "if fits_older_sagas and await",
+        "if await",
+        (f"{EXTERNAL_STEPS}::test_saga_that_began_without_records_needs_the_idempotent_form",),
+    ),
     Mutant(
         "waits: a suspension overwrites an earlier wake-up",
         "libs/dockyard/saga/postgres_log.py",

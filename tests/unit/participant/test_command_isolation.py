@@ -176,6 +176,8 @@ async def test_missing_compensation_is_logged_once_per_action(caplog: pytest.Log
         def get_action(self, name: str) -> Action[Text, Text]:
             return ECHO
 
+        def require_public(self, name: str) -> None: ...
+
         def require_compensation(self, name: str) -> None:
             raise UnknownContractError(f"no compensation for {name}")
 

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pydantic
 import pytest
 
-from dockyard import Action, Saga, SagaRun, Service, Transaction
+from dockyard import Action, ExternalCall, Saga, SagaRun, Service, Transaction
 from dockyard.saga import InvalidSagaDefinitionError, RetryPolicy
 from dockyard.saga.definition import LocalCall
 from dockyard.v1.coordination_pb2 import ResolveRequest
@@ -125,7 +125,11 @@ async def test_decorated_functions_can_be_called_directly() -> None:
     async def hold(tx: Transaction, run: SagaRun[Trip]) -> Trip:
         return run.input
 
-    @booking.external()
+    @booking.external(compensate=False)
+    async def insure(call: ExternalCall, run: SagaRun[Trip]) -> Trip:
+        return run.input
+
+    @booking.external(idempotent=True)
     async def pay(run: SagaRun[Trip]) -> Trip:
         return run.input
 
@@ -139,7 +143,7 @@ async def test_decorated_functions_can_be_called_directly() -> None:
     assert hooks == [confirm_trip] * 3
     assert booking.prefetch(load_trips) is load_trips
     tx, run = cast("Transaction", None), booking.compile().plan.new_run("trip_1", {"passport": "X1"}, {})
-    assert await hold(tx, run) == await pay(run) == Trip("X1")
+    assert await hold(tx, run) == await pay(run) == await insure(cast("ExternalCall", None), run) == Trip("X1")
     await release(tx, run, Trip())
     await refund(run)
 
@@ -153,12 +157,37 @@ def test_partial_function_and_callable_object_keep_their_result_type() -> None:
             return run.input
 
     booking = Saga("book-trip", input=Trip)
-    steps = [booking.external()(partial(quote, "EUR")), booking.external()(Quote())]
+    steps = [booking.external(idempotent=True)(partial(quote, "EUR")), booking.external(idempotent=True)(Quote())]
 
     assert [(step.name, step.result_codec.type) for step in steps] == [("quote", Trip), ("Quote", Trip)]
 
 
 async def pay_trip(run: SagaRun[Trip]) -> None: ...
+
+
+async def book_trip(call: ExternalCall, run: SagaRun[Trip]) -> None: ...
+
+
+def test_external_step_of_the_earlier_form_is_refused_with_the_remedy() -> None:
+    async def with_default(run: "SagaRun[Trip]", currency: str = "EUR") -> None: ...
+
+    async def swapped(run: Any, call: ExternalCall) -> None: ...
+
+    saga: Any = Saga("book-trip", input=Trip)
+    for function in (pay_trip, with_default, swapped):
+        with pytest.raises(TypeError, match=r"\(call, run\)`. To keep .* pass `idempotent=True`"):
+            saga.external()(function)
+
+
+def test_external_steps_with_long_names_get_different_actions() -> None:
+    saga = Saga("book a trip", input=Trip)
+    for name in ("a" * 59, "a" * 58):
+        saga.external(name=name, compensate=False)(book_trip)
+
+    assert len({call.action.name for call in saga.compile().remote_calls}) == 2
+    assert saga.build_requests("trip_1", Trip()) == []
+    with pytest.raises(InvalidSagaDefinitionError, match="pass a `name`"):
+        saga.external(name="book trip")(book_trip)
 
 
 @pytest.mark.parametrize(
@@ -171,8 +200,11 @@ async def pay_trip(run: SagaRun[Trip]) -> None: ...
         (lambda saga: saga.prefetch, "tx, runs"),
         (lambda saga: saga.local(), "tx, run"),
         (lambda saga: saga.local()(confirm_trip).compensate, "tx, run, result"),
-        (lambda saga: saga.external(), "run"),
-        (lambda saga: saga.external()(pay_trip).compensate, "run"),
+        (lambda saga: saga.external(), "call, run"),
+        (lambda saga: saga.external()(book_trip).compensate, "call, run, result"),
+        (lambda saga: saga.external()(book_trip).cancel_pending, "call, run"),
+        (lambda saga: saga.external(idempotent=True), "run"),
+        (lambda saga: saga.external(idempotent=True)(pay_trip).compensate, "run"),
     ],
 )
 def test_wrong_function_is_refused_where_it_is_declared(decorator: Callable[..., Any], parameters: str) -> None:

@@ -27,6 +27,7 @@ from dockyard.saga import PendingStep
 from dockyard.testing import SimulatedSaga, simulate
 from dockyard.testing.deadlines import advance_deadlines
 from dockyard.timers.scheduler import check_due_time
+from examples.how_to import external_step
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
 DAY = timedelta(days=1)
@@ -176,7 +177,7 @@ def test_local_steps_run_with_aggregates_and_external_steps_do_not() -> None:
     async def strike(tx: Transaction, run: SagaRun[Application], line: Note) -> None:
         (await tx.load(Ledger, "main")).record(Note(f"struck {line.text}"))
 
-    @saga.external(compensate=False)
+    @saga.external(idempotent=True, compensate=False)
     async def mail(run: SagaRun[Application]) -> None:
         raise AssertionError("a simulation must not call an outside system")
 
@@ -190,6 +191,18 @@ def test_local_steps_run_with_aggregates_and_external_steps_do_not() -> None:
     assert (run.completed, run.load(Ledger, "main").notes) == ([enter, mail], ("opened", "entered", "struck line 1"))
     with pytest.raises(pytest.fail.Exception, match=r"pass `aggregates=\[Ledger.replay\('main'"):
         simulate(saga, Application())
+
+
+def test_external_step_is_scripted_with_the_run_and_its_rejection_is_final() -> None:
+    issue, activate = external_step.issue_card, external_step.activate_card
+    results = {
+        issue: lambda run: external_step.Card(id=run.input.holder_id),
+        activate: [InDoubtError("timeout"), RejectedError("no")],
+    }
+
+    run = simulate(external_step.opening, external_step.Application(holder_id="ada", limit=1), results=results)
+
+    assert (run.state, run.compensated, run[issue].id) == ("compensated", [issue], "ada")
 
 
 def test_function_that_uses_sql_fails_the_test_until_it_has_a_script() -> None:

@@ -27,7 +27,7 @@ checkout = Saga("checkout", input=Order)
 steps = CheckoutSteps()
 
 
-@checkout.external()
+@checkout.external(idempotent=True)
 async def reserve(run: SagaRun[Order]) -> None:
     await steps.run("reserve", run.input.number)
 
@@ -37,7 +37,7 @@ async def release(run: SagaRun[Order]) -> None:
     await steps.run("release", run.input.number)
 
 
-@checkout.external()
+@checkout.external(idempotent=True)
 async def authorize(run: SagaRun[Order]) -> None:
     await steps.run("authorize", run.input.number)
 
@@ -47,13 +47,13 @@ async def void(run: SagaRun[Order]) -> None:
     await steps.run("void", run.input.number)
 
 
-@checkout.external(compensate=False)
+@checkout.external(idempotent=True, compensate=False)
 async def ship(run: SagaRun[Order]) -> None:
     if not await steps.run("ship", run.input.number):
         raise RejectedError("the carrier rejected the shipment", code="shipment-rejected", is_stored=True)
 
 
-@checkout.external(compensate=False)
+@checkout.external(idempotent=True, compensate=False)
 async def confirm(run: SagaRun[Order]) -> None:
     await steps.run("confirm", run.input.number)
 

@@ -1,0 +1,89 @@
+"""External steps, each of which is an external action of the coordinator's own service. See ADR 83.
+
+The action has no request. Its functions read the saga's row and log, so that any replica can repeat a call, and the
+saga's input is not copied to another table.
+"""
+
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import RejectedError
+from dockyard.execution.executor import HandlerOptions
+from dockyard.execution.signatures import name_of
+from dockyard.participant.external.action import CallFunction, ExternalActionHandler
+from dockyard.participant.external.functions import ExternalCall, ManualActionRequiredError
+from dockyard.saga.admin.service import SELECT_SAGAS_OF_TRANSACTION
+from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.definition import NOTHING_TO_UNDO, RemoteCall, Step
+from dockyard.saga.log import ENDED, StoredSaga
+from dockyard.saga.run import Failure, SagaRun
+from dockyard.saga.runtime import CoordinatorRuntime, other_steps_error
+from dockyard.saga.selection import external_step_key
+from dockyard.saga.state_machine import fold
+
+
+class ExternalStepAction(ExternalActionHandler[None, Any]):
+    """The action that calls the functions of one external step, for all variants of its saga."""
+
+    is_private = True
+
+    def __init__(
+        self, get_context: Callable[[], ServiceContext], get_runtime: Callable[[], CoordinatorRuntime], step: Step
+    ) -> None:
+        assert isinstance(step.do, RemoteCall) and step.do.function is not None
+        self._get_runtime = get_runtime
+        self._step = step
+        function = self._with_run(step.do.function)
+        super().__init__(get_context, step.do.action, function, None, step.do.timeout_seconds, HandlerOptions())
+        if isinstance(step.undo, RemoteCall) and step.undo.function is not None:
+            self.compensate(self._with_run(step.undo.function, is_compensating=True, takes_result=True))
+        if step.cancel_pending is not None:
+            self.cancel_pending(self._with_run(step.cancel_pending, is_compensating=True))
+
+    def _with_run(
+        self, function: Callable[..., Awaitable[Any]], *, is_compensating: bool = False, takes_result: bool = False
+    ) -> CallFunction[Any, Any]:
+        """Convert a step's function `(call, run)` or `(call, run, result)` to the function of an action."""
+
+        async def call_with_run(call: ExternalCall, result: Any) -> Any:
+            run = await self._load_run(call, is_compensating=is_compensating)
+            return await (function(call, run, result) if takes_result else function(call, run))
+
+        call_with_run.__name__ = name_of(function)
+        return call_with_run
+
+    async def _load_run(self, call: ExternalCall, *, is_compensating: bool) -> SagaRun[Any]:
+        stored = await self._load_saga(call)
+        if stored is None or stored.status == ENDED:
+            raise self._ended_error()
+        instance, state = stored.instance, fold(record.entry for record in stored.records)
+        if (saga := self._get_runtime().find_definition(instance)) is None:
+            raise other_steps_error(instance.saga, instance.version)
+        failure = Failure(state.undo.code, state.undo.message) if is_compensating and state.undo else None
+        return saga.plan.new_run(instance.saga_id, instance.input, state.results, failure)
+
+    async def _load_saga(self, call: ExternalCall) -> StoredSaga | None:
+        runtime = self._get_runtime()
+        if call.step == self._step.name:
+            return await runtime.load(call.transaction_id)
+        async with runtime.context.database.read() as connection:
+            rows = await connection.execute(SELECT_SAGAS_OF_TRANSACTION, {"id": call.transaction_id})
+        for saga_id in rows.column():
+            if external_step_key(self._step.name, saga_id) == call.step:
+                return await runtime.load(saga_id)
+        return None
+
+    def _ended_error(self) -> RejectedError | ManualActionRequiredError:
+        """Return the error for a call that has outlived its saga. The end may have erased parts of the input."""
+        problem = "the saga has ended, so this call is not repeated, although an earlier attempt may have taken effect"
+        if self._step.undo is NOTHING_TO_UNDO:
+            return RejectedError(problem, code="saga-ended")
+        # Only an operator's forced action ends a saga without the outcome of such a step.
+        return ManualActionRequiredError(f"{problem}: use `dockyard dead-letters resolve`", code="saga-ended")
+
+
+def list_external_steps(sagas: Iterable[CompiledSaga]) -> list[Step]:
+    """Return the external steps of sagas. The variants of a saga share their declaration, and therefore their steps."""
+    by_declaration = {id(saga.declaration): saga for saga in sagas}
+    return [step for saga in by_declaration.values() for step in saga.plan.steps if step.is_external]
