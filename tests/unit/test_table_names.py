@@ -40,9 +40,10 @@ def test_every_statement_names_the_schema() -> None:
     assert found == [], "write `dockyard.` before the name"
 
 
-def test_every_table_of_the_migrations_is_listed() -> None:
+def test_every_table_and_routine_of_the_migrations_is_listed() -> None:
     source = "".join(path.read_text() for path in MIGRATIONS.glob("*.py"))
     assert set(re.findall(r"CREATE TABLE (\w+)", source)) == set(TABLES) - {"dockyard_version"}
+    assert set(re.findall(r"CREATE (?:FUNCTION|PROCEDURE) (\w+)", source)) == set(ROUTINES)
 
 
 @pytest.mark.parametrize("name", [TABLES[0], ROUTINES[0], SEQUENCES[0]])

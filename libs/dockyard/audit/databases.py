@@ -17,7 +17,8 @@ class Databases(Mapping[str, AsyncSession]):
     """One read-only SQLAlchemy session for each service, by service name.
 
     All queries of one session see the same snapshot. The snapshots of two services are taken at slightly different
-    times, so the audit reports a violation only if the next scan finds it too.
+    times, so the audit reports a violation only if the next scan finds it too. A query names a table of the framework
+    as in `dockyard.sagas`, whichever schema has it.
 
     Attributes:
         urls: The databases' URLs by service name, for an invariant that opens its own connections.
@@ -53,22 +54,28 @@ async def open_databases(urls: Mapping[str, str]) -> AsyncIterator[Databases]:
 
 @asynccontextmanager
 async def _open_session(service: str, url: str) -> AsyncIterator[AsyncSession]:
+    schema = ""
+
+    async def connect() -> Any:
+        nonlocal schema
+        connection, schema = await postgres.connect_to_service(url, service)
+        return connection
+
+    def name_tables(_connection: object, _cursor: object, sql: str, values: Any, *_: object) -> tuple[str, Any]:
+        return qualify(sql, schema), values
+
     engine = create_async_engine(
         "postgresql+asyncpg://",
-        async_creator=lambda: postgres.connect_as_reader(url),
+        async_creator=connect,
         poolclass=NullPool,
         isolation_level="REPEATABLE READ",
         execution_options={"postgresql_readonly": True},
     )
+    event.listen(engine.sync_engine, "before_cursor_execute", name_tables, retval=True)
     async with AsyncSession(engine) as session:
         try:
             await session.connection()
         except (DBAPIError, *postgres.CONNECT_ERRORS) as error:
             reason = postgres.describe_connect_error(getattr(error, "orig", error))
             raise UnavailableError(f"cannot read the {service} database ({reason}): run `dockyard status`") from error
-
-        @event.listens_for(engine.sync_engine, "before_cursor_execute", retval=True)
-        def name_tables(_connection: object, _cursor: object, sql: str, values: Any, *_: object) -> tuple[str, Any]:
-            return qualify(sql, ""), values
-
         yield session

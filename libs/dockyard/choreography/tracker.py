@@ -17,6 +17,7 @@ from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, WAITING
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
+from dockyard.db.table_names import in_schema
 from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import HandlerCall, run_handler
@@ -120,6 +121,7 @@ class ChoreographyTracker:
         self._deadline = _DeadlineCommand(f"{kind}:deadline", self._enforce_deadline, codec_for(None))
         self._on_abort: Hook | None = None
         self._on_close: Hook | None = None
+        self._table = in_schema(TRACKED)
 
     def on_abort(self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, failure)`, which publishes the event that makes all participants compensate.
@@ -217,8 +219,8 @@ class ChoreographyTracker:
 
     def parked_reason(self, transaction_id: SQLColumnExpression[str]) -> ScalarSelect[str]:
         """Return a SQL expression for the reason why a choreography is parked, or NULL if it is not."""
-        reason = TRACKED.c.parked_reason
-        return select(reason).where(TRACKED.c.transaction_id == transaction_id, reason != "").scalar_subquery()
+        reason = self._table.c.parked_reason
+        return select(reason).where(self._table.c.transaction_id == transaction_id, reason != "").scalar_subquery()
 
     def open(self, context: ServiceContext) -> None:
         """Start the deadlines, the metrics and the purge for one run. The service calls this at startup."""
@@ -226,6 +228,7 @@ class ChoreographyTracker:
             raise StartupError(f"the choreography {self.kind} cannot be aborted: declare its `on_abort` hook")
         for step in self.steps:
             context.peer_address(step.action.participant)
+        self._table = in_schema(TRACKED, context.database.schema)
         context.get(TimerRunner).add(self._deadline)
         context.get(sql.start_maintenance)
 

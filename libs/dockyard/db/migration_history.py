@@ -7,7 +7,7 @@ on the version table tell it the rest: the table's comment has `oldest_code`, an
 import re
 import warnings
 from argparse import Namespace
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -62,10 +62,19 @@ class CommittedPart:
 
 @dataclass(slots=True)
 class Record:
-    """The revisions that a database has applied, oldest first, and those that it has applied in part."""
+    """The revisions that a database has applied, oldest first, and those that it has applied in part.
+
+    The framework's record also has the service's name, and whether its tables are in a `DATABASE_SCHEMA`.
+    """
 
     applied: list[str] = field(default_factory=list)
     unfinished: dict[str, CommittedPart] = field(default_factory=dict)
+    service: str = ""
+    is_separate: bool = False
+
+    def save(self, connection: Connection, version_table: str) -> None:
+        """Store the record in a version table, whose name is given as SQL."""
+        set_comment(connection, f"COLUMN {version_table}.version_num", msgspec.json.encode(self).decode())
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,12 +101,14 @@ class History:
         directory: The directory that contains `versions`.
         version_table: The table's name.
         service: The service's name, for the commands that messages suggest.
+        schema: The schema of the framework's tables and the version table, or "" if the search path finds them.
     """
 
     owner: str
     directory: Path
     version_table: str
     service: str = "SERVICE"
+    schema: str = ""
 
     @cached_property
     def _files(self) -> ScriptDirectory:
@@ -132,9 +143,20 @@ class History:
                 f" run `dockyard migrate merge {self.service}`"
             )
 
+    def find_schema(self, connection: Connection) -> str:
+        """Return the schema that has, or will have, the framework's tables and both version tables.
+
+        Raises:
+            StartupError: If no schema of the search path exists.
+        """
+        schema: str | None = self.schema or connection.scalar(_VERSION_SCHEMA)
+        if schema is None:
+            raise StartupError("the database has no usable schema in its search_path: create one for its role")
+        return schema
+
     def read_version(self, connection: Connection) -> DatabaseVersion:
         """Read the version table. The result is empty if the table does not exist."""
-        table = connection.scalar(_FIND_TABLE, {"s": find_version_schema(connection), "t": self.version_table})
+        table = connection.scalar(_FIND_TABLE, {"s": self.find_schema(connection), "t": self.version_table})
         if table is None:
             return DatabaseVersion([], [], Record())
         heads, oldest_code, saved = connection.execute(text(_READ_VERSION.format(table=table)), {"table": table}).one()
@@ -142,6 +164,11 @@ class History:
         if not heads or not set(heads) <= set(record.applied):
             record.applied = []
         return DatabaseVersion(heads, (oldest_code or "").removeprefix(_OLDEST_CODE).split(","), record)
+
+    def record_service(self, connection: Connection, service: str) -> None:
+        """Add a service's name to the record of a version table that exists."""
+        table = connection.scalar(_FIND_TABLE, {"s": self.find_schema(connection), "t": self.version_table})
+        replace(self.read_version(connection).record, service=service).save(connection, table)
 
     def find_pending(self, version: DatabaseVersion, database: str) -> list[Script]:
         """Return the migrations that a database lacks, in Alembic's order. One that is ahead of the code lacks none.
@@ -210,18 +237,6 @@ class History:
 
     def _describe(self, version: DatabaseVersion, database: str) -> str:
         return f"database {database} has {self.owner} schema revision {' and '.join(version.heads) or 'none'}"
-
-
-def find_version_schema(connection: Connection) -> str:
-    """Return the schema that has, or will have, the framework's tables and both version tables.
-
-    Raises:
-        StartupError: If no schema of the search path exists.
-    """
-    schema: str | None = connection.scalar(_VERSION_SCHEMA)
-    if schema is None:
-        raise StartupError("the database has no usable schema in its search_path: create one for the service's role")
-    return schema
 
 
 def set_comment(connection: Connection, target: str, comment: str) -> None:

@@ -1,12 +1,12 @@
 """The application of pending migrations: the migration lock, one transaction per migration, and lock timeouts."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import asyncpg
-import msgspec
 from alembic import command
 from alembic.runtime.migration import MigrationInfo
 from alembic.script import Script
@@ -14,17 +14,18 @@ from sqlalchemy import Connection, event, text
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from dockyard.db.errors import DEADLOCK, LOCK_TIMEOUT, sqlstate
+from dockyard.db.framework_schema import pin_search_paths
 from dockyard.db.migration_history import (
     UNOBSERVED,
     CommittedPart,
     History,
     SchemaMismatchError,
-    find_version_schema,
     run_unobserved,
     set_comment,
 )
 from dockyard.db.migration_journal import MigrationJournal
-from dockyard.db.roles import build_grant_statement
+from dockyard.db.postgres import FIND_TABLE_SETS
+from dockyard.db.table_names import qualify
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import get_logger
@@ -38,17 +39,18 @@ FRAMEWORK_TABLE = "Managed by Dockyard"
 # A migration may take any time, whatever the defaults of the role are. TCP keepalives release its locks if its machine
 # disappears. Older servers lack some of these settings. The owner finds its tables even if only the search path of the
 # service's role has their schema.
-SESSION_SETTINGS = """
+SESSION_SETTINGS = f"""
     SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES
         ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('idle_session_timeout', '0'),
         ('idle_in_transaction_session_timeout', '0'), ('standard_conforming_strings', 'on'),
         ('tcp_keepalives_idle', '15'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '3')
     ) AS wanted (name, value) USING (name)
      UNION ALL
-    SELECT set_config('search_path', relnamespace::regnamespace || ', ' || current_setting('search_path'), false)
-      FROM pg_class WHERE relname = 'dockyard_version' AND to_regclass('dockyard_version') IS NULL
-       AND pg_get_userbyid(relowner) = current_user
-"""
+    SELECT set_config('search_path', quote_ident(schema) || ', ' || current_setting('search_path'), false)
+      FROM ({FIND_TABLE_SETS}) AS found WHERE is_owned AND NOT is_separate AND to_regclass('dockyard_version') IS NULL
+"""  # noqa: S608  (a constant)
+# A service's migration may call this procedure without `dockyard.`.
+_MAKE_APPEND_ONLY = re.compile(r"\bCALL\s+(?=make_append_only\b)", re.I)
 
 _DUPLICATE_TABLE = "42P07"
 # The SQLSTATE of `RAISE`, with which a migration refuses a database.
@@ -103,14 +105,14 @@ def read_tables(connection: Connection) -> dict[str, str | None]:
 class Upgrade:
     """One attempt to apply the migrations of a history that a database lacks. The caller holds the migration lock.
 
-    A statement waits for a lock for at most `lock_timeout_ms`, except in an `autocommit_block`. If there is a
-    `service_role`, it gets its privileges in each migration's last transaction.
+    A statement waits for a lock for at most `lock_timeout_ms`, except in an `autocommit_block`. The statement
+    `grant`, if any, runs in each migration's last transaction. The framework's history records the name of `service`.
     """
 
     def __init__(
-        self, connection: Connection, history: History, database: str, lock_timeout_ms: int, service_role: str
+        self, connection: Connection, history: History, database: str, lock_timeout_ms: int, grant: str, service: str
     ) -> None:
-        self._service_role = service_role
+        self._grant = grant
         self._connection = connection
         self._history = history
         self._database = database
@@ -121,10 +123,14 @@ class Upgrade:
         self._record = version.record
         if self._pending and not self._record.applied:
             self._record.applied = history.list_ancestors(version.heads)
-        self._schema = find_version_schema(connection)
+        self._schema = history.find_schema(connection)
         self._quote = connection.dialect.identifier_preparer.quote
         self._version_table = f"{self._quote(self._schema)}.{history.version_table}"
-        self._earlier_tables = read_tables(connection).keys() | {history.version_table}
+        self._is_framework = history.owner == "framework"
+        if self._is_framework:
+            self._record.service = service or self._record.service
+            self._record.is_separate |= bool(history.schema) and not version.heads
+        self._earlier_tables: set[str]
         # The running migration, and its journal until it has been recorded as applied.
         self._script: Script
         self._journal: MigrationJournal | None = None
@@ -142,6 +148,8 @@ class Upgrade:
         if not self._pending:
             return False
         run_unobserved(self._connection, self._limit_lock_waits)
+        self._enter_schema()
+        self._earlier_tables = read_tables(self._connection).keys() | {self._history.version_table}
         if commit:
             self._connection.commit()
         self._script = self._pending[0]
@@ -156,6 +164,11 @@ class Upgrade:
                 raise self._explain(cause) from error
             raise
         return True
+
+    def _enter_schema(self) -> None:
+        """Make the framework's next migration, whose SQL names no schema, see only that of its tables."""
+        if self._is_framework and self._history.schema and self._pending:
+            run_unobserved(self._connection, f'SET search_path = "{self._schema}"')
 
     @contextmanager
     def _listening(self) -> Iterator[None]:
@@ -177,6 +190,7 @@ class Upgrade:
         self, connection: Connection, _cursor: object, statement: str, parameters: Any, context: Any, _many: bool
     ) -> tuple[str, Any]:
         if UNOBSERVED not in context.execution_options:
+            statement = qualify(_MAKE_APPEND_ONLY.sub("CALL dockyard.", statement), self._history.schema)
             statement = self._get_journal().before_statement(connection, statement)
         return statement, parameters
 
@@ -215,19 +229,21 @@ class Upgrade:
         set_comment(
             self._connection, f"TABLE {self._version_table}", self._history.describe_oldest_code(record.applied)
         )
-        if self._history.owner == "framework":
+        if self._is_framework:
             for table in read_tables(self._connection).keys() - self._earlier_tables:
                 set_comment(self._connection, f"TABLE {self._quote(table)}", FRAMEWORK_TABLE)
+            if record.is_separate:
+                pin_search_paths(self._connection, self._schema)
         run_unobserved(self._connection, "RESET ALL")
         run_unobserved(self._connection, SESSION_SETTINGS)
         run_unobserved(self._connection, self._limit_lock_waits)
-        if self._service_role:
-            run_unobserved(self._connection, build_grant_statement(self._service_role))
+        self._enter_schema()
+        if self._grant:
+            run_unobserved(self._connection, self._grant)
         self._journal = None
 
     def _save_record(self) -> None:
-        comment = msgspec.json.encode(self._record).decode()
-        set_comment(self._connection, f"COLUMN {self._version_table}.version_num", comment)
+        self._record.save(self._connection, self._version_table)
 
     def _explain(self, error: DBAPIError) -> StartupError:
         state, reason = sqlstate(error), " ".join(str(error.driver_exception).split())

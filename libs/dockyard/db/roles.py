@@ -18,9 +18,10 @@ _GRANT_PRIVILEGES = r"""
     DO $grant$
     DECLARE
         service text := {role};
+        only_schema text := {only_schema};
         item record;
     BEGIN
-        IF has_database_privilege(service, current_database(), 'CREATE, TEMPORARY') THEN
+        IF only_schema = '' AND has_database_privilege(service, current_database(), 'CREATE, TEMPORARY') THEN
             EXECUTE format('REVOKE CREATE, TEMPORARY ON DATABASE %I FROM PUBLIC, %I', current_database(), service);
         END IF;
         IF NOT has_database_privilege(service, current_database(), 'CONNECT') THEN
@@ -28,7 +29,7 @@ _GRANT_PRIVILEGES = r"""
         END IF;
 
         FOR item IN SELECT nspname FROM pg_namespace WHERE pg_has_role(nspowner, 'USAGE')
-                       AND nspname !~ '^(pg_|information_schema$)'
+                       AND nspname !~ '^(pg_|information_schema$)' AND only_schema IN ('', nspname)
                        AND (has_schema_privilege(service, oid, 'CREATE')
                             OR NOT has_schema_privilege(service, oid, 'USAGE')) LOOP
             EXECUTE format('REVOKE CREATE ON SCHEMA %I FROM PUBLIC, %I', item.nspname, service);
@@ -53,6 +54,7 @@ _GRANT_PRIVILEGES = r"""
                     AND tgname = 'dockyard_append_only'
              WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
                AND pg_has_role(relowner, 'USAGE') AND relnamespace::regnamespace::text !~ '^(pg_|information_schema$)'
+               AND only_schema IN ('', (SELECT nspname FROM pg_namespace WHERE oid = relnamespace))
         LOOP
             CONTINUE WHEN 'UPDATE' = ANY(item.wanted) AND item.granted @> item.wanted;
             IF 'UPDATE' <> ALL(item.wanted) THEN
@@ -70,13 +72,15 @@ _GRANT_PRIVILEGES = r"""
 """
 # Before the first migration, the database's owner counts.
 _IS_OWNER = """
-    pg_has_role(coalesce((SELECT relowner FROM pg_class WHERE oid = to_regclass('dockyard_version')),
+    pg_has_role(coalesce((SELECT relowner FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+                           WHERE relname = 'dockyard_version' AND nspname = {schema}),
+                         (SELECT relowner FROM pg_class WHERE oid = to_regclass('dockyard_version')),
                          (SELECT datdba FROM pg_database WHERE datname = current_database())), 'MEMBER')
 """
 _FIND_EXCESS_PRIVILEGE = text(
     f"""
     SELECT CASE
-        WHEN {_IS_OWNER} THEN 'owns the tables'
+        WHEN {_IS_OWNER.format(schema=":schema")} THEN 'owns the tables'
         WHEN EXISTS (SELECT FROM pg_database WHERE datname = current_database()
                         AND (pg_has_role(datdba, 'MEMBER') OR has_database_privilege(oid, 'CREATE, TEMPORARY')))
             THEN 'can create schemas or temporary tables'
@@ -100,25 +104,28 @@ class DatabaseRole:
     is_owner: bool
 
 
-async def read_role(url: str) -> DatabaseRole:
-    """Connect with a URL, and describe its role. Raises one of `postgres.CONNECT_ERRORS`."""
+async def read_role(url: str, schema: str = "") -> DatabaseRole:
+    """Connect with a URL, and describe its role for a `DATABASE_SCHEMA`. Raises one of `postgres.CONNECT_ERRORS`."""
     connection = await postgres.connect(url)
     try:
-        (row,) = await connection.fetch(f"SELECT current_user, {_IS_OWNER}")
+        (row,) = await connection.fetch(f"SELECT current_user, {_IS_OWNER.format(schema='$1')}", schema)
         return DatabaseRole(*row)
     finally:
         await connection.close()
 
 
-def build_grant_statement(role: str) -> str:
-    """Return the statement with which the owner gives a service's role its privileges. It waits for no table lock."""
-    return _GRANT_PRIVILEGES.format(role=quote_literal(role))
+def build_grant_statement(role: str, only_schema: str = "") -> str:
+    """Return the statement with which the owner gives a service's role its privileges. It waits for no table lock.
+
+    With `only_schema`, it leaves the rest of the database to the application.
+    """
+    return _GRANT_PRIVILEGES.format(role=quote_literal(role), only_schema=quote_literal(only_schema))
 
 
 async def warn_about_excess_privileges(database: Database) -> None:
     """Log a warning if the service's role could change or hide the rows of append-only tables."""
     async with database.read() as connection:
-        excess = await connection.scalar(_FIND_EXCESS_PRIVILEGE)
+        excess = await connection.scalar(_FIND_EXCESS_PRIVILEGE, {"schema": database.schema})
     if excess:
         log.warning(
             "the service's database role %s, so append-only tables are not protected from it: create a separate owner"

@@ -1,7 +1,7 @@
 """Schema migrations with Alembic, and the schema check at start-up.
 
 A database has two histories: that of the framework's tables, recorded in `dockyard_version`, and optionally that of the
-service's tables, recorded in `alembic_version`.
+service's tables, recorded in `alembic_version`. Both version tables are in the schema of the framework's tables.
 
 Both follow expand and contract. By default a migration only adds, so the previous version of a service keeps running on
 the new schema, during a rolling upgrade and after a rollback. A migration that removes something sets `oldest_code` to
@@ -11,7 +11,8 @@ the oldest revision whose code still works. See docs/migrations.md.
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from functools import partial
+from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -19,7 +20,7 @@ import asyncpg
 from sqlalchemy import Connection, MetaData, NullPool, text
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
-from dockyard.db import migration_generator, postgres, roles
+from dockyard.db import framework_schema, migration_generator, postgres, roles
 from dockyard.db.database import Database
 from dockyard.db.errors import translate_errors
 from dockyard.db.migration_history import History
@@ -33,6 +34,7 @@ from dockyard.db.migration_runner import (
 )
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.settings import SCHEMA_PATTERN
 from dockyard.telemetry.logs import get_logger
 
 T = TypeVar("T")
@@ -62,28 +64,31 @@ def require_migrations(service: str, directory: Path | None) -> None:
     history.require_one_head()
 
 
-async def check_schema(database: Database, directory: Path | None, package: str = "PACKAGE") -> None:
+async def check_schema(database: Database, directory: Path | None, service: str = "") -> None:
     """Check that the running service's code is compatible with the schema of its database.
 
     Args:
         database: The service's database.
         directory: The service's `migrations` directory, which has passed `require_migrations`, or None if the service
             has no tables of its own.
-        package: The service's package, for the command that the error message suggests.
+        service: The service's name.
 
     Raises:
         SchemaMismatchError: If the schema is older than the code, is newer and incompatible with it, or comes from a
-            migration that was deleted or is on another branch.
+            migration that was deleted or is on another branch, or if `DATABASE_SCHEMA` has changed.
         StartupError: If the server is not usable.
     """
     await database.check_server()
     with translate_errors(database.name):
         async with database.engine.connect() as connection:
-            for history in _list_histories(directory):
-                await connection.run_sync(history.check, database.name, package)
+            await connection.run_sync(framework_schema.check_place, database.schema, service, database.name)
+            for history in _list_histories(directory, database.schema):
+                await connection.run_sync(history.check, database.name, service or "PACKAGE")
 
 
-async def migrate(url: str, directory: Path | None = None, *, owner_url: str = "") -> bool:
+async def migrate(
+    url: str, directory: Path | None = None, *, owner_url: str = "", schema: str | None = None, service: str = ""
+) -> bool:
     """Upgrade the framework's and a service's tables. A newer schema is left as it is.
 
     Each migration has its own transaction, and one process at a time migrates a database. If a migration fails, the
@@ -94,6 +99,9 @@ async def migrate(url: str, directory: Path | None = None, *, owner_url: str = "
         directory: The service's `migrations` directory, or None if it has no tables of its own.
         owner_url: The URL of the role that owns the tables. It runs the migrations, and gives the service's role its
             privileges. Without it, or while the service's role still owns the tables, that role runs the migrations.
+        schema: The setting `DATABASE_SCHEMA`. By default, the framework's tables stay where they are, and new ones go
+            beside the service's own.
+        service: The service's name. It tells the framework's tables apart if several services share a database.
 
     Returns:
         True if the schema was out of date.
@@ -102,22 +110,27 @@ async def migrate(url: str, directory: Path | None = None, *, owner_url: str = "
         StartupError: If the server is not usable, the migrations have two heads or do not fit the database, one of them
             fails, or other transactions held the locks during every attempt.
     """
-    histories, database = _list_histories(directory), postgres.database_name(url)
-    service_role = await _find_restricted_role(url, owner_url) if owner_url else ""
+    database = postgres.database_name(url)
+    service_role = await _find_restricted_role(url, owner_url, schema or "") if owner_url else ""
     async with _connect(owner_url if service_role else url) as connection:
+        schema = await _find_schema(connection, service) if schema is None else schema
+        histories = _list_histories(directory, schema)
+        found = await connection.run_sync(framework_schema.check_place, schema, service, database)
         # Without the lock, so that a replica of the previous release can restart during a long migration.
         if not any([await connection.run_sync(_read_pending, history, database) for history in histories]):
             # A restore may have lost the privileges. A process that holds the lock grants them itself.
             if service_role and await connection.scalar(_TRY_LOCK):
-                await connection.exec_driver_sql(roles.build_grant_statement(service_role))
-                await connection.commit()
+                await connection.exec_driver_sql(_build_grant(histories, service_role))
+            if service and found and found.is_owned and not found.service and await connection.scalar(_TRY_LOCK):
+                await connection.run_sync(histories[0].record_service, service)
+            await connection.commit()
             return False
         await _lock(connection)
-        await _upgrade(connection, histories, database, commit=True, service_role=service_role)
+        await _upgrade(connection, histories, database, commit=True, service=service, service_role=service_role)
     return True
 
 
-async def create_revision(url: str, metadata: MetaData, directory: Path, message: str) -> Path:
+async def create_revision(url: str, metadata: MetaData, directory: Path, message: str, schema: str = "") -> Path:
     """Write the migration from a service's existing migrations to its models, and return the new file.
 
     Uses Alembic's autogenerate. The database is used as in `find_schema_differences`.
@@ -127,14 +140,13 @@ async def create_revision(url: str, metadata: MetaData, directory: Path, message
         metadata: The metadata of the service's SQLAlchemy models.
         directory: The service's `migrations` directory. It is created if necessary.
         message: What the migration does, such as "add rooms".
+        schema: The setting `DATABASE_SCHEMA`.
 
     Raises:
         StartupError: If the server is not usable, or a model has the name of one of the framework's tables.
     """
-    write = partial(
-        migration_generator.write_revision, history=_service_history(directory), metadata=metadata, message=message
-    )
-    return await _run_on_upgraded_schema(url, directory, write)
+    write = partial(migration_generator.write_revision, metadata=metadata, message=message)
+    return await _run_on_upgraded_schema(url, directory, schema, write)
 
 
 def merge_heads(directory: Path) -> Path | None:
@@ -147,7 +159,7 @@ def merge_heads(directory: Path) -> Path | None:
     return migration_generator.write_merge(history) if len(history.heads) > 1 else None
 
 
-async def find_schema_differences(url: str, metadata: MetaData, directory: Path | None) -> list[Any]:
+async def find_schema_differences(url: str, metadata: MetaData, directory: Path | None, schema: str = "") -> list[Any]:
     """Compare a service's SQLAlchemy models with the tables that its migrations create.
 
     Finds what Alembic's autogenerate finds: tables, columns, types, nullability, indexes, unique constraints and
@@ -164,6 +176,7 @@ async def find_schema_differences(url: str, metadata: MetaData, directory: Path 
         url: The URL of the service's database, or of an empty one. If it lacks migrations, the URL must be the owner's.
         metadata: The metadata of the service's models.
         directory: The service's `migrations` directory.
+        schema: The setting `DATABASE_SCHEMA`, which is needed only if the database is empty or shared.
 
     Returns:
         The changes that a further migration would have to make, in the format of Alembic's `compare_metadata`, such as
@@ -172,18 +185,34 @@ async def find_schema_differences(url: str, metadata: MetaData, directory: Path 
     Raises:
         StartupError: If the server is not usable, or a model has the name of one of the framework's tables.
     """
-    return await _run_on_upgraded_schema(url, directory, partial(migration_generator.compare, metadata=metadata))
+    return await _run_on_upgraded_schema(
+        url, directory, schema, partial(migration_generator.compare, metadata=metadata)
+    )
 
 
-def _list_histories(directory: Path | None) -> list[History]:
-    return [_FRAMEWORK] if directory is None else [_FRAMEWORK, _service_history(directory)]
+def _list_histories(directory: Path | None, schema: str) -> list[History]:
+    framework = _framework_history(schema)
+    return [framework] if directory is None else [framework, _service_history(directory, schema=schema)]
 
 
-async def _find_restricted_role(url: str, owner_url: str) -> str:
+@cache
+def _framework_history(schema: str) -> History:
+    if not SCHEMA_PATTERN.match(schema):
+        raise StartupError(f"DATABASE_SCHEMA must match {SCHEMA_PATTERN.pattern}, but is {schema!r}")
+    return replace(_FRAMEWORK, schema=schema)
+
+
+async def _find_schema(connection: AsyncConnection, service: str) -> str:
+    """Return the `DATABASE_SCHEMA` with which a database was migrated."""
+    found = postgres.choose_table_set(await connection.run_sync(framework_schema.read_table_sets), service)
+    return found.schema if found and found.is_separate else ""
+
+
+async def _find_restricted_role(url: str, owner_url: str, schema: str) -> str:
     """Return the name of the service's role, or "" if it owns the tables."""
     database = postgres.database_name(url)
     try:
-        role = await roles.read_role(url)
+        role = await roles.read_role(url, schema)
     except postgres.CONNECT_ERRORS as error:
         raise postgres.explain_connect_error(url, error) from error
     if role.is_owner:
@@ -220,14 +249,30 @@ def _read_pending(connection: Connection, history: History, database: str) -> li
     return [Path(script.path) for script in history.find_pending(history.read_version(connection), database)]
 
 
+def _build_grant(histories: list[History], role: str) -> str:
+    """Return the statement that grants a role its privileges. An application that migrates itself also grants them."""
+    return roles.build_grant_statement(role, histories[0].schema if len(histories) == 1 else "")
+
+
 async def _upgrade(
-    connection: AsyncConnection, histories: list[History], database: str, *, commit: bool, service_role: str = ""
+    connection: AsyncConnection,
+    histories: list[History],
+    database: str,
+    *,
+    commit: bool,
+    service: str = "",
+    service_role: str = "",
 ) -> None:
     """Apply the pending migrations, and retry while a table is locked."""
+    schema, grant = histories[0].schema, service_role and _build_grant(histories, service_role)
 
     def attempt(connection: Connection, lock_timeout_ms: int) -> None:
+        if framework_schema.check_place(connection, schema, service, database) is None:
+            framework_schema.check_names_are_free(connection, schema, next(iter(histories[1:]), None), database)
+            if schema:
+                framework_schema.create_schema(connection, schema, service_role)
         for history in histories:
-            Upgrade(connection, history, database, lock_timeout_ms, service_role).run(commit=commit)
+            Upgrade(connection, history, database, lock_timeout_ms, grant, service).run(commit=commit)
 
     failure = ""
     for lock_timeout_ms in LOCK_TIMEOUTS_MS:
@@ -241,14 +286,17 @@ async def _upgrade(
     raise StartupError(f"{failure}; {await _describe_blockers(connection)}")
 
 
-async def _run_on_upgraded_schema(url: str, directory: Path | None, work: Callable[[Connection], T]) -> T:
+async def _run_on_upgraded_schema(
+    url: str, directory: Path | None, schema: str, work: Callable[[Connection, History], T]
+) -> T:
     """Apply all migrations, call `work`, and roll back what can be rolled back."""
-    histories, database = _list_histories(directory), postgres.database_name(url)
+    database = postgres.database_name(url)
     async with _connect(url) as connection:
+        histories = _list_histories(directory, schema or await _find_schema(connection, ""))
         await _lock(connection)
         commit = await connection.run_sync(_must_commit, histories, database)
         await _upgrade(connection, histories, database, commit=commit)
-        return await connection.run_sync(work)
+        return await connection.run_sync(work, histories[-1])
 
 
 def _must_commit(connection: Connection, histories: list[History], database: str) -> bool:

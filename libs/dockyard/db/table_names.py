@@ -6,6 +6,10 @@ application, even on the same connection. See ADR 82.
 """
 
 import re
+from functools import cache
+from zlib import crc32
+
+from sqlalchemy import FromClause, TableClause, column, table
 
 TABLES = (
     "barrier",
@@ -42,8 +46,10 @@ TABLES = (
 ROUTINES = (
     "assign_outbox_numbers",
     "barrier_has_exemption",
+    "lock_event_watermark",
     "make_append_only",
     "next_outbox_batch",
+    "refuse_change",
     "run_rebuild_step",
     "settled_events",
     "with_personal_data",
@@ -73,3 +79,18 @@ def qualify(sql: str, schema: str, rebuild_schema: str = "") -> str:
         return f'"{actual}".{name}' if actual else name
 
     return _NAME.sub(replace, sql) if "dockyard." in sql else sql
+
+
+@cache
+def in_schema(declared: TableClause, schema: str = "dockyard") -> FromClause:
+    """Return a table of the framework for SQLAlchemy expressions, under a name that no application's table has.
+
+    With the actual schema, an expression also works in a session of the application's own engine.
+    """
+    columns = [column(item.name, item.type) for item in declared.columns]
+    return table(declared.name, *columns, schema=schema or None).alias(f"dockyard_{declared.name}")
+
+
+def schema_number(schema: str) -> int:
+    """Return 16 bits that keep services in one database apart in lock keys and names. Without a schema, they are 0."""
+    return crc32(schema.encode()) & 0xFFFF

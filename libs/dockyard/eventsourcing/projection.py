@@ -10,6 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
+from dockyard.db.table_names import in_schema
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
@@ -64,6 +65,7 @@ class Projection:
         self.function = function
         self._applier = applier
         self._get_context = get_context
+        self._schema = "dockyard"
 
     async def catch_up(self, position: int | None = None, *, timeout_seconds: float = CATCH_UP_TIMEOUT_SECONDS) -> None:
         """Wait until the read model includes earlier writes (read-your-writes consistency).
@@ -92,8 +94,9 @@ class Projection:
     @property
     def checkpoint(self) -> ColumnElement[int]:
         """A SQL expression for the position that the read model has reached. Select it together with the rows."""
-        reached = func.coalesce(func.max(CHECKPOINTS.c.sequence), 0)
-        return select(reached).where(CHECKPOINTS.c.name == self.name).scalar_subquery()
+        checkpoints = in_schema(CHECKPOINTS, self._schema)
+        reached = func.coalesce(func.max(checkpoints.c.sequence), 0)
+        return select(reached).where(checkpoints.c.name == self.name).scalar_subquery()
 
     def is_quarantined(self, aggregate_id: Any) -> ColumnElement[bool]:
         """Return a SQL expression that is true if an aggregate's rows are stale because one of its events failed.
@@ -101,7 +104,8 @@ class Projection:
         Args:
             aggregate_id: An id, or the column that holds it.
         """
-        return exists().where(QUARANTINE.c.projection == self.name, QUARANTINE.c.stream_id == aggregate_id)
+        quarantine = in_schema(QUARANTINE, self._schema)
+        return exists().where(quarantine.c.projection == self.name, quarantine.c.stream_id == aggregate_id)
 
     async def rebuild(self, key: str) -> RebuildProgress:
         """Replay events into new tables for a few seconds at most, while the old tables serve queries.
@@ -129,6 +133,7 @@ class Projection:
 
     def open(self, context: ServiceContext) -> None:
         """Start one run. The service calls this at startup."""
+        self._schema = context.database.schema
         projector = context.get(self._create_projector)
         context.add_task(projector.run)
         for cls in self._classes.values():

@@ -32,7 +32,7 @@ from sqlalchemy import Double, TextClause, bindparam, event, text
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.db.table_names import REBUILD_TABLES, qualify
+from dockyard.db.table_names import REBUILD_TABLES, qualify, schema_number
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
 from dockyard.eventsourcing.store import StoredEvent
@@ -40,7 +40,9 @@ from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
 
+# `run_rebuild_step` puts this before the name that it gets.
 SCHEMA_PREFIX = "rebuilding_"
+IDENTIFIER_LENGTH_MAX = 63
 # Approximate duration of one catch-up phase. The client repeats its call until the rebuild is done.
 TIME_SLICE_SECONDS = 1.0
 # A run that has not been resumed for this long has expired, and another run may take over its work.
@@ -163,7 +165,7 @@ class ProjectionRebuilder:
     ) -> None:
         self._url = url
         self._framework_schema = framework_schema
-        self._schema = SCHEMA_PREFIX + projection
+        self._schema = (rebuild_prefix(framework_schema) + projection)[:IDENTIFIER_LENGTH_MAX]
         self._stream_types = stream_types
         self._table_names = tables
         # Both are looked up at the start of each call.
@@ -221,7 +223,7 @@ class ProjectionRebuilder:
         # Always in quotes, so that a schema named dockyard is not replaced with that of the copies.
         self._live_schema = checkpoints.schema if checkpoints.schema.startswith('"') else f'"{checkpoints.schema}"'
         self._tables = [_LiveTable(row.oid, row.schema, row.name) for row in rows]
-        names = [row.name for row in rows]
+        names = [*REBUILD_TABLES, *(row.name for row in rows)]
         if ambiguous := [row.name for row in rows if row.is_shadowing or names.count(row.name) > 1]:
             raise ConflictError(
                 f"cannot rebuild {self._projection}, because two schemas have a table {ambiguous[0]}: rename one",
@@ -332,7 +334,8 @@ class ProjectionRebuilder:
     async def _run_step(self, connection: Connection, step: str, run_id: str) -> None:
         tables = [table.full_name for table in self._tables]
         bookkeeping = [f"{self._live_schema}.{name}" for name in REBUILD_TABLES]
-        values = {"step": step, "view": self._projection, "tables": tables, "bookkeeping": bookkeeping, "run": run_id}
+        view = self._schema.removeprefix(SCHEMA_PREFIX)
+        values = {"step": step, "view": view, "tables": tables, "bookkeeping": bookkeeping, "run": run_id}
         await connection.execute(RUN_STEP, values)
 
     @asynccontextmanager
@@ -344,6 +347,11 @@ class ProjectionRebuilder:
             yield database
         finally:
             await database.close()
+
+
+def rebuild_prefix(framework_schema: str) -> str:
+    """Return the start of the names of a service's rebuild schemas. A projection's name follows, and never a digit."""
+    return f"{SCHEMA_PREFIX}{schema_number(framework_schema)}_" if framework_schema else SCHEMA_PREFIX
 
 
 @cache

@@ -7,6 +7,7 @@ noticed. Field descriptions are published in docs/configuration.md.
 
 import json
 import os
+import re
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeVar
@@ -21,6 +22,7 @@ from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
+SCHEMA_PATTERN = re.compile(r"^(?!pg_|rebuilding_|information_schema)([a-z][a-z0-9_]{0,62})?\Z")
 # Only public-key algorithms: with a symmetric one, the issuer's public key could be used to sign tokens.
 _ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
 _PEER_SECRET = r"[A-Za-z0-9_+/=-]{32,256}"
@@ -97,12 +99,18 @@ class Settings(BaseSettings):
 
 
 class DatabaseSettings(Settings):
-    """A settings class with only the database URL."""
+    """A settings class with only the place of the service's data."""
 
     database_url: str = Field(
         pattern=r"^postgres(ql)?://",
         repr=False,
         description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
+    )
+    database_schema: str = Field(
+        default="",
+        pattern=SCHEMA_PATTERN,
+        description="The PostgreSQL schema of the framework's tables, which a migration creates. If it is empty, they"
+        " are beside the service's own. See [PostgreSQL](postgresql.md#a-schema-for-the-frameworks-tables).",
     )
 
     @field_validator("database_url", "database_owner_url", "redis_url", check_fields=False)
@@ -497,7 +505,7 @@ def load_settings(cls: type[S]) -> S:
 
 
 def load_migration_settings(cls: type[ServiceSettings]) -> MigrationSettings:
-    """Read only a service's database URLs from the environment, which is all that a migration needs.
+    """Read only a service's database URLs and schema from the environment, which is all that a migration needs.
 
     Raises:
         InvalidSettingsError: If `database_url` is missing, or a URL is invalid.
@@ -505,6 +513,7 @@ def load_migration_settings(cls: type[ServiceSettings]) -> MigrationSettings:
 
     class PrefixedSettings(MigrationSettings):
         model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
+        database_schema: Annotated[str, cls.model_fields["database_schema"]]  # It may have a default of its own.
 
     return load_settings(PrefixedSettings)
 

@@ -3,12 +3,24 @@
 import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
-from sqlalchemy import Exists, ScalarSelect, SQLColumnExpression, Text, column, exists, literal_column, select, table
+from sqlalchemy import FromClause, (
+    Exists,
+    ScalarSelect,
+    SQLColumnExpression,
+    Text,
+    column,
+    exists,
+    literal_column,
+    select,
+    table,
+)
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
+from dockyard.db.table_names import in_schema
 from dockyard.errors import InDoubtError
 from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
@@ -53,6 +65,7 @@ class RunningCoordinator:
         source: TransactionSource | None,
         participants: Sequence[str],
     ) -> None:
+        self.schema = context.database.schema
         self.runtime = CoordinatorRuntime(context, declared)
         self.outcomes = OutcomeService(self.runtime, source)
         self.admin = TransactionAdmin(self.runtime, source, participants)
@@ -192,14 +205,21 @@ class Coordinator:
 
         Use it to show the reason in the service's own queries: `select(Trip, sagas.parked_reason(Trip.id))`.
         """
+        sagas = self._get_table()
         # The ids of a transaction's sagas are its own id, and that id followed by "/", which sorts just before "0".
-        in_transaction = SAGAS.c.saga_id.between(transaction_id, transaction_id.concat("0"))
-        is_parked = SAGAS.c.status == literal_column("'parked'")  # A literal, so that the partial index applies.
-        return select(SAGAS.c.parked_reason).where(in_transaction, is_parked).limit(1).scalar_subquery()
+        in_transaction = sagas.c.saga_id.between(transaction_id, transaction_id.concat("0"))
+        is_parked = sagas.c.status == literal_column("'parked'")  # A literal, so that the partial index applies.
+        return select(sagas.c.parked_reason).where(in_transaction, is_parked).limit(1).scalar_subquery()
 
     def is_unfinished(self, saga_id: SQLColumnExpression[str] | str) -> Exists:
         """Return a SQL expression that is true while a saga is running, waiting, compensating or parked."""
-        return exists().where(SAGAS.c.saga_id == saga_id, SAGAS.c.status != "ended")
+        sagas = self._get_table()
+        return exists().where(sagas.c.saga_id == saga_id, sagas.c.status != "ended")
+
+    def _get_table(self) -> FromClause:
+        with suppress(RuntimeError):  # An expression can also be built before the service runs.
+            return in_schema(SAGAS, self._running().schema)
+        return in_schema(SAGAS)
 
     async def call(
         self,

@@ -38,7 +38,7 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
     if duration < timedelta(0):
         raise ValueError(f"the duration must not be negative, but is {duration}")
     async with AsyncExitStack() as stack:
-        connections = [await _connect(stack, url) for url in database_urls.values()]
+        connections = [await _connect(stack, service, url) for service, url in database_urls.items()]
         await wait_until_settled(database_urls, settle_seconds)
         # A call may be polled every few seconds for days, so only the first polls get a stop of their own.
         first_polls = max(await _read_delays(connections, LAST_POLL), default=duration)
@@ -57,22 +57,22 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
     )
 
 
-async def _connect(stack: AsyncExitStack, url: str) -> Any:
-    connection = await postgres.connect_as_reader(url)
+async def _connect(stack: AsyncExitStack, service: str, url: str) -> tuple[Any, str]:
+    connection, schema = await postgres.connect_to_service(url, service)
     stack.push_async_callback(connection.close)
-    return connection
+    return connection, schema
 
 
-async def _read_delays(connections: Sequence[Any], query: str) -> list[timedelta]:
-    delays = [await connection.fetchval(qualify(query, "")) for connection in connections]
+async def _read_delays(connections: Sequence[tuple[Any, str]], query: str) -> list[timedelta]:
+    delays = [await connection.fetchval(qualify(query, schema)) for connection, schema in connections]
     return [max(delay, timedelta(0)) for delay in delays if delay is not None]
 
 
-async def _move(connections: Sequence[Any], delay: timedelta) -> None:
+async def _move(connections: Sequence[tuple[Any, str]], delay: timedelta) -> None:
     """Update all databases before any commits, so that what one deadline causes in another is not moved as well."""
     async with AsyncExitStack() as transactions:
-        for connection in connections:
+        for connection, schema in connections:
             await transactions.enter_async_context(connection.transaction())
             await connection.execute("SET LOCAL TimeZone = 'UTC'")  # Otherwise a day may have 23 or 25 hours.
             for statement in MOVES:
-                await connection.execute(qualify(statement, ""), delay)
+                await connection.execute(qualify(statement, schema), delay)

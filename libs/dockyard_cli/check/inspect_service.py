@@ -12,7 +12,7 @@ from dockyard_cli.check.findings import CheckFinding
 from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
 from dockyard_cli.check.migrations import check_migrations
 from dockyard_cli.check.shapes import UnresolvedAnnotationError
-from dockyard_cli.local.run_migrations import describe_error
+from dockyard_cli.local.run_migrations import describe_error, find_database_schema
 from dockyard_cli.system import SystemFileError
 
 
@@ -29,7 +29,8 @@ def _inspect(task: InspectionTask) -> InspectionReport:
     except UnresolvedAnnotationError as error:
         sys.exit(str(error))
     try:
-        problems = asyncio.run(check_migrations(service, task.database_url))
+        schema = find_database_schema(task.system, task.service)
+        problems = asyncio.run(check_migrations(service, task.database_url, schema))
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         message = f"they cannot be applied to an empty database: {describe_error(error, task.system)}"
         problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]

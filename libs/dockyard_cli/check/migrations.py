@@ -11,12 +11,13 @@ from dockyard.errors import StartupError
 from dockyard_cli.check.findings import CheckFinding
 
 
-async def check_migrations(service: Service[Any], database_url: str) -> list[CheckFinding]:
+async def check_migrations(service: Service[Any], database_url: str, schema: str = "") -> list[CheckFinding]:
     """Return the problems of a service's migrations: whatever would stop its start, and each missing migration.
 
     Args:
         service: The imported service.
         database_url: The URL of an empty database, or "" to leave out the comparison with the models.
+        schema: The service's `DATABASE_SCHEMA`.
 
     Raises:
         Exception: Whatever a migration raises.
@@ -32,7 +33,7 @@ async def check_migrations(service: Service[Any], database_url: str) -> list[Che
     remedy = f'run `dockyard migrate new {service.name} "what changed"`, and review the new file'
     if service.migrations is None:
         remedy = f"pass `migrations` to `Service`, {remedy}"
-    differences = await find_schema_differences(database_url, service.metadata, service.migrations)
+    differences = await find_schema_differences(database_url, service.metadata, service.migrations, schema)
     return [
         CheckFinding(subject, f"a migration is missing for the models: {change}", remedy)
         for change in sorted(_describe_differences(differences))

@@ -33,6 +33,7 @@ class MigrationTask:
     urls: dict[str, DatabaseUrls]
     home: str
     instance: str
+    environ: Mapping[str, Mapping[str, str]]
 
 
 def get_urls(state: RecordedPlatformState, service: str) -> DatabaseUrls:
@@ -48,6 +49,7 @@ async def migrate_all(
     *,
     fork: bool = False,
     instance: PlatformHomeDirectory | None = None,
+    environ: Mapping[str, Mapping[str, str]] | None = None,
 ) -> None:
     """Run the pending schema migrations on each service database in `urls`.
 
@@ -59,22 +61,20 @@ async def migrate_all(
             databases are stored elsewhere.
         fork: True to fork the child from this process, instead of starting a new interpreter.
         instance: The instance in which to create or update the services' Redis users, which depend on their topics.
+        environ: Extra environment variables by service, which may set its `DATABASE_SCHEMA`.
 
     Raises:
         HostEnvironmentError: If a service cannot be imported or its database cannot be migrated.
     """
+    task = MigrationTask(system, dict(urls), str(home or ""), str(instance.path if instance else ""), environ or {})
     pipe = asyncio.subprocess.PIPE
-    argv, environ = [sys.executable, "-P", "-m", CHILD_MODULE], environ_without_token()
-    hook = partial(run_module_and_exit, [CHILD_MODULE], environ) if fork else None
+    argv, inherited = [sys.executable, "-P", "-m", CHILD_MODULE], environ_without_token()
+    hook = partial(run_module_and_exit, [CHILD_MODULE], inherited) if fork else None
     child = await asyncio.create_subprocess_exec(
-        *argv, stdin=pipe, stdout=pipe, stderr=pipe, env=environ, preexec_fn=hook
+        *argv, stdin=pipe, stdout=pipe, stderr=pipe, env=inherited, preexec_fn=hook
     )
     try:
-        output, errors = await child.communicate(
-            msgspec.json.encode(
-                MigrationTask(system, dict(urls), str(home or ""), str(instance.path if instance else ""))
-            )
-        )
+        output, errors = await child.communicate(msgspec.json.encode(task))
     except asyncio.CancelledError:
         child.kill()
         await child.wait()

@@ -2,8 +2,10 @@
 
 import asyncio
 import gc
+import os
 import sys
 import traceback
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
@@ -26,10 +28,21 @@ def find_migrations(system: System, name: str) -> Path | None:
     return directory
 
 
-async def migrate_or_exit(system: System, name: str, urls: DatabaseUrls, home: str) -> bool:
+def find_database_schema(system: System, name: str, overrides: Mapping[str, str] | None = None) -> str:
+    """Import a service and return the `DATABASE_SCHEMA` with which a local instance would start it."""
+    spec = system.services[name]
+    settings = system.import_module(f"{spec.package}.main").service.settings_class
+    environ = {**spec.environ, **os.environ, **(overrides or {})}
+    return environ.get(f"{spec.env_prefix}DATABASE_SCHEMA", str(settings.model_fields["database_schema"].default))
+
+
+async def migrate_or_exit(
+    system: System, name: str, urls: DatabaseUrls, home: str, overrides: Mapping[str, str] | None = None
+) -> bool:
     """Import a service and migrate its database, or exit with a one-line description of the failure.
 
-    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty.
+    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty. `overrides` are variables of the
+    service's environment.
     """
     try:
         directory = find_migrations(system, name)
@@ -39,7 +52,8 @@ async def migrate_or_exit(system: System, name: str, urls: DatabaseUrls, home: s
         sys.exit(f"{name} cannot be imported: {describe_error(error, system)}")
     try:
         require_migrations(name, directory)
-        return await migrate(urls.service, directory, owner_url=urls.owner)
+        schema = find_database_schema(system, name, overrides) or None
+        return await migrate(urls.service, directory, owner_url=urls.owner, schema=schema, service=name)
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         if home and isinstance(error, SchemaMismatchError):
             sys.exit(f"{error}. To start again without data, delete {home}, or choose another directory with --home")
@@ -70,7 +84,7 @@ def _main() -> None:
     task = msgspec.json.decode(sys.stdin.buffer.read(), type=MigrationTask)
     # Coordinators go first: only they can resolve the prepared transactions that lock their participants' tables.
     for name in (name for group in task.system.callers_first() for name in group if name in task.urls):
-        if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home)):
+        if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home, task.environ.get(name))):
             print(MIGRATED_MARKER + name, flush=True)
         if task.instance:
             asyncio.run(grant_redis_access_or_exit(task.system, name, PlatformHomeDirectory(Path(task.instance))))

@@ -319,7 +319,15 @@ class Supervisor:
             urls |= await provision_databases(admin_url, [spec for spec in specs if spec.service in outside])
         if self._options.migrate and not self._options.development:
             home = None if self._options.postgres_url else self._home.path
-            await migrate_all(self._system, urls, self._report, home, fork=self._should_fork(), instance=self._home)
+            await migrate_all(
+                self._system,
+                urls,
+                self._report,
+                home,
+                fork=self._should_fork(),
+                instance=self._home,
+                environ=self._environ,
+            )
         service_urls = {name: found.service for name, found in urls.items()}
         owner_urls = {name: found.owner for name, found in urls.items() if found.owner}
         self._update_state(replace(self._state, database_urls=service_urls, database_owner_urls=owner_urls))

@@ -131,6 +131,24 @@ async def test_new_tables_need_no_grant_and_one_line_makes_one_append_only(
     await assert_restricted(urls.service)
 
 
+async def test_a_separate_schema_leaves_the_applications_privileges_alone(lamps: Lamps) -> None:
+    urls = await lamps.provision()
+    await execute(urls.owner, "CREATE TABLE events (); CREATE TABLE alembic_version ()")
+    with pytest.raises(StartupError, match="would search a schema of the same name"):
+        await migrate(urls.service, owner_url=urls.owner, schema=lamps.spec.name)
+    await migrate(urls.service, owner_url=urls.owner, schema="apart")
+
+    await execute(urls.service, "SELECT apart.settled_events(); DELETE FROM apart.sagas")
+    for statement in (
+        "DELETE FROM apart.events",
+        "CREATE TABLE apart.more ()",
+        "TABLE events",
+        "TABLE alembic_version",
+    ):
+        with pytest.raises(asyncpg.InsufficientPrivilegeError):
+            await execute(urls.service, statement)
+
+
 async def test_service_role_rebuilds_a_projection(lamps: Lamps) -> None:
     urls = await lamps.provision()
     await migrate(urls.service, owner_url=urls.owner)

@@ -16,6 +16,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 import dockyard
 from dockyard.db.schema import _FRAMEWORK, SchemaMismatchError, migrate
+from dockyard.db.table_names import qualify
 from tests.conftest import DatabaseFactory
 
 ROOT = Path(__file__).parents[3]
@@ -82,11 +83,11 @@ def find_statements() -> Iterator[tuple[str, ClauseElement]]:
 
 async def test_statements_and_tables_of_the_framework_fit_the_migrated_schema(make_database: DatabaseFactory) -> None:
     url, statements, errors = await make_database("schema"), dict(find_statements()), {}
-    await migrate(url)
+    await migrate(url, schema="apart")  # Outside the search path, so that a name without `dockyard.` fails.
     connection = await asyncpg.connect(url)
     for name, statement in statements.items():
         try:
-            await connection.prepare(str(statement.compile(dialect=PGDialect_asyncpg())))  # type: ignore[no-untyped-call]
+            await connection.prepare(qualify(str(statement.compile(dialect=PGDialect_asyncpg())), "apart"))  # type: ignore[no-untyped-call]
         except asyncpg.PostgresError as error:
             errors[name] = str(error)
     await connection.close()

@@ -117,7 +117,7 @@ async def test_existing_table_with_a_framework_name_is_reported(make_database: D
     url = await make_database("lamps")
     await _execute(url, "CREATE TABLE outbox ()")
 
-    with pytest.raises(SchemaMismatchError, match=r'"outbox" already exists.*rename that table'):
+    with pytest.raises(SchemaMismatchError, match=r"a table named outbox.*set DATABASE_SCHEMA"):
         await migrate(url)
     with pytest.raises(SchemaMismatchError, match="has a table named inbox"):
         await find_schema_differences(await make_database("empty"), Table("inbox", MetaData()).metadata, None)

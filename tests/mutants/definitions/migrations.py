@@ -4,8 +4,23 @@ from tests.mutants.mutant import Mutant
 
 LIVE = "tests/integration/runtime/test_live_migrations.py"
 ROLES = "tests/integration/local/test_database_roles.py"
+SCHEMA = "tests/integration/runtime/test_database_schema.py"
 
 MUTANTS = (
+    Mutant(
+        "a service whose DATABASE_SCHEMA has changed starts with empty tables",
+        "libs/dockyard/db/framework_schema.py",
+        "if other is not found and",
+        "if False and",
+        (f"{SCHEMA}::test_a_collision_and_a_changed_setting_are_refused",),
+    ),
+    Mutant(
+        "the framework's functions use their caller's search path",
+        "libs/dockyard/db/migration_runner.py",
+        "if record.is_separate:",
+        "if False:",
+        (f"{SCHEMA}::test_every_feature_works_beside_tables_with_the_same_names",),
+    ),
     Mutant(
         "a migration inserted before an applied one is skipped",
         "libs/dockyard/db/migration_history.py",
