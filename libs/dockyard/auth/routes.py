@@ -126,8 +126,8 @@ class _DelegatedResponse(Response):
 
 
 def get_service_app(connection: HTTPConnection) -> FastAPI:
-    """Return the application whose state has the token verifier and the limits, also within a mounted application."""
-    app: FastAPI = connection.scope.get(APP_KEY) or connection.app
+    """Return the application whose state has the token verifier and the limits, also within another application."""
+    app: FastAPI = connection.scope.get(APP_KEY) or getattr(connection.app.state, "dockyard_app", connection.app)
     return app
 
 

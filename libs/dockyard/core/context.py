@@ -124,8 +124,11 @@ class ServiceContext:
         before_commit, after_commit = commit_failpoints(self.name)
         async with (self.database if wait_for_locks else self.short_lock_database).transaction() as connection:
             unit = UnitOfWork(self, connection)
-            yield unit
-            await unit.flush()
+            try:
+                yield unit
+                await unit.flush()
+            finally:
+                unit.is_closed = True
             failpoint(before_commit)
         failpoint(after_commit)
         if not connection.is_prepared:  # Any replica may commit a prepared transaction, or roll it back.

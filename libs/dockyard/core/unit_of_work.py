@@ -28,6 +28,7 @@ class UnitOfWork:
         cache: Objects loaded in this transaction, such as aggregates. It is cleared when a savepoint is rolled back.
         callbacks: The functions to call after the commit.
         deferred_count: The number of items that have been buffered so far.
+        is_closed: True once nothing more can be written.
         group_seconds_max: For the transaction of a group of calls, how long their handlers may take together.
     """
 
@@ -37,11 +38,14 @@ class UnitOfWork:
         self.cache: dict[Hashable, Any] = {}
         self.callbacks: list[Callable[[], object]] = []
         self.deferred_count = 0
+        self.is_closed = False
         self.group_seconds_max: float | None = None
         self._deferred: dict[Writer[Any], list[Any]] = {}
 
     def defer(self, writer: Writer[T], item: T) -> None:
         """Buffer an item. The next `flush` passes all items of one writer to it together, in order."""
+        if self.is_closed:
+            raise RuntimeError("this transaction has ended: use `tx` only inside its handler or `async with` block")
         self._deferred.setdefault(writer, []).append(item)
         self.deferred_count += 1
 

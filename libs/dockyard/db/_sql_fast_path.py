@@ -58,16 +58,17 @@ class _CompiledStatement(NamedTuple):
 
 async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values, schemas: Schemas) -> Rows:
     """Run a SQL statement on an asyncpg connection and return its rows."""
-    return Rows(await driver.fetch(*_bind(statement, values, schemas), record_class=Row))
+    return Rows(await driver.fetch(*bind(statement, values, schemas), record_class=Row))
 
 
 async def count(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values, schemas: Schemas) -> int:
     """Run an INSERT, UPDATE or DELETE and return how many rows it changed."""
-    status = await driver.execute(*_bind(statement, values, schemas))
+    status = await driver.execute(*bind(statement, values, schemas))
     return int(status.split()[-1])
 
 
-def _bind(statement: TextClause, values: Values, schemas: Schemas) -> list[Any]:
+def bind(statement: TextClause, values: Values, schemas: Schemas) -> list[Any]:
+    """Return the SQL of a fixed statement, followed by the values of its parameters."""
     sql, names, defaults = _compile(statement, schemas)
     return [sql, *(values[name] if name in values else defaults[name] for name in names)]
 

@@ -12,8 +12,8 @@ from dockyard.errors import StartupError, UnavailableError
 
 CONNECT_TIMEOUT_SECONDS = 5.0
 
-# asyncpg would send these libpq options to the server, which rejects them. None of them affects security. The pool
-# closes idle connections, which does the job of TCP keepalives.
+# asyncpg would send these options of libpq and SQLAlchemy to the server, which rejects them. None of them affects
+# security. The pool closes idle connections, which does the job of TCP keepalives.
 IGNORED_OPTIONS = frozenset(
     {
         "fallback_application_name",
@@ -22,6 +22,7 @@ IGNORED_OPTIONS = frozenset(
         "keepalives_idle",
         "keepalives_interval",
         "load_balance_hosts",
+        "prepared_statement_cache_size",
         "sslcompression",
         "sslsni",
         "tcp_user_timeout",
@@ -68,7 +69,8 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
     """Open one PostgreSQL connection from a libpq URL.
 
     Args:
-        url: A `postgresql://` or `postgres://` URL. If it lists several hosts, the one that accepts writes is used.
+        url: A `postgresql://` or `postgres://` URL, or SQLAlchemy's `postgresql+asyncpg://`. If it lists several
+            hosts, the one that accepts writes is used.
         **arguments: Passed on to `asyncpg.connect`.
 
     Raises:
@@ -76,6 +78,8 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
     """
     query = parse_qsl(urlsplit(url).query)
     options = {name: value for name, value in query if name not in IGNORED_OPTIONS}
+    if "ssl" in options:  # SQLAlchemy's name for it.
+        options["sslmode"] = options.pop("ssl")
     for name in UNSUPPORTED_PROTECTIONS:
         if options.pop(name, "") == "require":
             raise ValueError(f"the driver does not support {name}=require; use sslmode=verify-full instead")
@@ -130,7 +134,7 @@ def _split_hosts(url: str) -> list[str]:
     """Return one URL for each host of a URL without a query."""
     parts = urlsplit(url)
     user, at, hosts = parts.netloc.rpartition("@")
-    return [f"{parts.scheme}://{user}{at}{host}{parts.path}" for host in hosts.split(",")]
+    return [f"{parts.scheme.removesuffix('+asyncpg')}://{user}{at}{host}{parts.path}" for host in hosts.split(",")]
 
 
 async def _connect_to_any(dsns: Sequence[str], arguments: Mapping[str, Any]) -> "asyncpg.Connection[Any]":

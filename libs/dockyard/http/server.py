@@ -43,6 +43,7 @@ class HttpServerOptions:
         allowed_hosts: The values that the `Host` header may have, without a port. `*` is a wildcard.
         certificates: Enables mutual TLS.
         memory_bytes: The budget of the requests in progress, and also that of the connections that wait for a client.
+        has_access_log: Keeps uvicorn's access log, which can only be turned off for all servers of a process.
     """
 
     drain_seconds: float = 10.0
@@ -54,6 +55,7 @@ class HttpServerOptions:
     allowed_hosts: Sequence[str] = ("localhost", "127.0.0.1")
     certificates: CertificateStore | None = None
     memory_bytes: int = DEFAULT_REQUEST_MEMORY_MIB * MIB
+    has_access_log: bool = False
 
 
 class HttpServer:
@@ -125,7 +127,7 @@ def _build_config(app: ASGIApp, options: HttpServerOptions) -> uvicorn.Config:
         lifespan="on",
         backlog=HTTP_BACKLOG,
         log_config=None,
-        access_log=False,
+        access_log=options.has_access_log,
         server_header=False,
         root_path=options.root_path,
         forwarded_allow_ips=options.forwarded_allow_ips,

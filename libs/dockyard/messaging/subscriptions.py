@@ -168,6 +168,7 @@ class EventDispatcher:
             for subscription in self._subscriptions:
                 await subscription.handle(unit, batch)
             await _run(unit, HandlerCall("the writes of a subscriber", unit.flush))
+        unit.is_closed = True
         return unit.notify_committed
 
 

@@ -8,6 +8,7 @@ noticed. Field descriptions are published in docs/configuration.md.
 import json
 import os
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeVar
@@ -22,6 +23,7 @@ from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 from dockyard.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
+DATABASE_URL_PATTERN = r"^postgres(ql|ql\+asyncpg)?://"
 SCHEMA_PATTERN = re.compile(r"^(?!pg_|rebuilding_|information_schema)([a-z][a-z0-9_]{0,62})?\Z")
 # Only public-key algorithms: with a symmetric one, the issuer's public key could be used to sign tokens.
 _ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
@@ -102,7 +104,7 @@ class DatabaseSettings(Settings):
     """A settings class with only the place of the service's data."""
 
     database_url: str = Field(
-        pattern=r"^postgres(ql)?://",
+        pattern=DATABASE_URL_PATTERN,
         repr=False,
         description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
     )
@@ -124,7 +126,7 @@ class DatabaseSettings(Settings):
 class MigrationSettings(DatabaseSettings):
     """The settings of `python -m dockyard PACKAGE migrate`. A service itself does not start with the owner's URL."""
 
-    database_owner_url: str = Field(default="", pattern=r"^postgres(ql)?://", repr=False, validate_default=False)
+    database_owner_url: str = Field(default="", pattern=DATABASE_URL_PATTERN, repr=False, validate_default=False)
 
     @model_validator(mode="before")
     @classmethod
@@ -487,14 +489,14 @@ def split_list(setting: str) -> list[str]:
     return setting.replace(",", " ").split()
 
 
-def load_settings(cls: type[S]) -> S:
-    """Read and validate a settings class from environment variables.
+def load_settings(cls: type[S], values: Mapping[str, Any] | None = None) -> S:
+    """Read and validate a settings class from `values` and, for the other fields, from environment variables.
 
     Raises:
         InvalidSettingsError: If a setting is missing, unknown or invalid.
     """
     try:
-        return cls()
+        return cls(**values or {})
     except ValidationError as error:
         prefix = cls.model_config["env_prefix"]
         problems = [

@@ -17,6 +17,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -31,12 +32,12 @@ from dockyard.errors import DockyardError, StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime import failpoints
 from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
-from dockyard.runtime.certificates import CertificateStore, get_certificate_store
+from dockyard.runtime.certificates import get_certificate_store
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.memory_budget import MIB
 from dockyard.runtime.settings import (
+    DatabaseSettings,
     InvalidSettingsError,
-    MigrationSettings,
     ServiceSettings,
     load_migration_settings,
     load_settings,
@@ -46,8 +47,6 @@ from dockyard.runtime.sockets import bind_grpc, bind_http, disable_defer_accept,
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 from dockyard.telemetry.tracing import UNTRACED, use_context
-
-__all__ = ["BackgroundTask", "ServiceComponents", "ServiceDefinition", "load_definition", "main"]
 
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
@@ -115,6 +114,7 @@ class ServiceDefinition(Generic[S]):
         build: Takes the settings and returns an async context manager that opens the service's resources, yields its
             components and closes the resources.
         metadata: The metadata of the service's SQLAlchemy models, from which migrations are generated.
+        is_embedded: True if only the application's own server runs the service.
     """
 
     name: str
@@ -122,6 +122,7 @@ class ServiceDefinition(Generic[S]):
     migrations: Path | None
     build: ServiceFactory[S]
     metadata: MetaData | None = None
+    is_embedded: bool = False
 
 
 def exit_if_run_directly(name: str) -> None:
@@ -142,12 +143,14 @@ def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
     """Run a service, migrate its database or generate a migration, and return the exit code."""
     try:
         match arguments:
+            case [] if service.is_embedded:
+                raise InvalidSettingsError("this service is embedded: start it with your application's server command")
             case []:
                 return _start(service)
             case ["migrate"]:
                 settings = load_migration_settings(service.settings)
                 configure_logging(service.name, "INFO")
-                return _run(service.name, lambda: _migrate(service, settings))
+                return _run(service.name, lambda: migrate_service(service, settings, settings.database_owner_url))
             case ["revision", message]:
                 return _run(service.name, lambda: _write_revision(service, message))
     except (InvalidSettingsError, TracingConfigError) as error:
@@ -178,14 +181,15 @@ def _start(service: ServiceDefinition[S]) -> int:
         tracer_provider.shutdown()
 
 
-async def _migrate(service: ServiceDefinition[S], settings: MigrationSettings) -> None:
+async def migrate_service(service: ServiceDefinition[S], settings: DatabaseSettings, owner_url: str = "") -> None:
+    """Upgrade the framework's tables and the service's own."""
     from dockyard.db.schema import migrate, require_migrations  # noqa: PLC0415  (loads Alembic)
 
     require_migrations(service.name, service.migrations)
     await migrate(
         settings.database_url,
         service.migrations,
-        owner_url=settings.database_owner_url,
+        owner_url=owner_url,
         schema=settings.database_schema,
         service=service.name,
     )
@@ -229,12 +233,37 @@ async def _serve(service: ServiceDefinition[S], settings: S) -> None:
 async def _serve_until_shutdown(
     shutdown: ShutdownFuture, settings: ServiceSettings, components: ServiceComponents, sockets: Sequence[socket.socket]
 ) -> None:
-    certificates = get_certificate_store(settings.tls_directory)
-    servers = _create_http_servers(settings, components, sockets, certificates)
-    grpc_servers = await _start_grpc_servers(settings, components, certificates)
-    async with _task_group() as group:
-        for _, set_serving in grpc_servers:
-            await set_serving(True)
+    servers = _create_http_servers(settings, components, sockets)
+    async with run_components(settings, components, servers, shutdown) as report_not_serving:
+        _tune_gc()
+        log.info("ready", extra={"http_port": settings.http_port, "grpc_port": settings.grpc_port, "pid": os.getpid()})
+        await asyncio.wait([shutdown])
+        log.info("stopping")
+        await report_not_serving()
+        await _delay_shutdown(settings, components, servers, sockets, shutdown)
+    log.info("stopped")
+    shutdown.result()
+
+
+@asynccontextmanager
+async def run_components(
+    settings: ServiceSettings,
+    components: ServiceComponents,
+    servers: Sequence[HttpServer],
+    shutdown: ShutdownFuture | None,
+) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Run the HTTP servers, the gRPC servers and the background tasks during the block, and then drain them.
+
+    The block gets a function that makes the gRPC health checks fail. A task's fatal error is set on `shutdown`.
+    """
+    grpc_servers = await _start_grpc_servers(settings, components)
+
+    async def set_serving(is_serving: bool) -> None:
+        for _, set_health in grpc_servers:
+            await set_health(is_serving)
+
+    async with open_task_group() as group:
+        await set_serving(True)
         for server in servers:
             await server.start(group)
         tasks = [
@@ -243,57 +272,60 @@ async def _serve_until_shutdown(
         ]
         for server in servers:
             await server.wait_until_started()
-        _tune_gc()
-        log.info("ready", extra={"http_port": settings.http_port, "grpc_port": settings.grpc_port, "pid": os.getpid()})
-        await asyncio.wait([shutdown])
-        log.info("stopping")
-        for _, set_serving in grpc_servers:
-            await set_serving(False)
-        await _delay_shutdown(settings, components, servers, sockets, shutdown)
-        components.release_waiters()
-        drain_started_at = SystemClock().monotonic()
-        await asyncio.gather(
-            *(server.stop() for server in servers),
-            *(server.stop(settings.drain_seconds) for server, _ in grpc_servers),
-        )
-        for task in tasks:
-            task.cancel()
-        remaining = settings.drain_seconds - (SystemClock().monotonic() - drain_started_at)
-        await _drain(components, tasks, max(remaining, DRAIN_SECONDS_MIN))
-    log.info("stopped")
-    shutdown.result()
+        try:
+            yield partial(set_serving, False)
+        finally:
+            components.release_waiters()
+            drain_started_at = SystemClock().monotonic()
+            await asyncio.gather(
+                *(server.stop() for server in servers),
+                *(server.stop(settings.drain_seconds) for server, _ in grpc_servers),
+            )
+            for task in tasks:
+                task.cancel()
+            remaining = settings.drain_seconds - (SystemClock().monotonic() - drain_started_at)
+            await _drain(components, tasks, max(remaining, DRAIN_SECONDS_MIN))
 
 
 @asynccontextmanager
-async def _task_group() -> AsyncIterator[asyncio.TaskGroup]:
-    """Open a task group that raises `StartupError` unwrapped, so that it is reported in one sentence."""
+async def open_task_group() -> AsyncIterator[asyncio.TaskGroup]:
+    """Open a task group that raises a single error unwrapped, so that the caller can catch it by its type."""
     try:
         async with asyncio.TaskGroup() as group:
             yield group
-    except* StartupError as errors:
-        raise errors.exceptions[0] from None
+    except BaseExceptionGroup as errors:
+        if len(errors.exceptions) > 1:
+            raise
+        raise errors.exceptions[0] from errors.exceptions[0].__cause__
 
 
 def _create_http_servers(
-    settings: ServiceSettings,
-    components: ServiceComponents,
-    sockets: Sequence[socket.socket],
-    certificates: CertificateStore | None,
+    settings: ServiceSettings, components: ServiceComponents, sockets: Sequence[socket.socket]
 ) -> Sequence[HttpServer]:
     """Create the public and admin HTTP servers. Proxy and CORS settings apply to the first, mTLS to the second."""
-    common = HttpServerOptions(
-        settings.drain_seconds, settings.http_body_timeout_seconds, allowed_hosts=split_list(settings.allowed_hosts)
-    )
+    admin = create_admin_options(settings)
     public = replace(
-        common,
+        admin,
+        certificates=None,
         parser=settings.http_parser,
         root_path=settings.root_path,
         forwarded_allow_ips=settings.forwarded_allow_ips,
         cors_origins=split_list(settings.cors_origins),
         memory_bytes=settings.request_memory_mib * MIB,
     )
-    admin = replace(common, certificates=certificates, memory_bytes=ADMIN_MEMORY_BYTES)
     return HttpServer(components.app, sockets[0], public), HttpServer(components.admin_app, sockets[1], admin)
+
+
+def create_admin_options(settings: ServiceSettings, *, has_access_log: bool = False) -> HttpServerOptions:
+    """Return the options of the admin port's server."""
+    return HttpServerOptions(
+        settings.drain_seconds,
+        settings.http_body_timeout_seconds,
+        allowed_hosts=split_list(settings.allowed_hosts),
+        certificates=get_certificate_store(settings.tls_directory),
+        memory_bytes=ADMIN_MEMORY_BYTES,
+        has_access_log=has_access_log,
+    )
 
 
 async def _delay_shutdown(
@@ -333,9 +365,7 @@ async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.s
         stop_listening(port)
 
 
-async def _start_grpc_servers(
-    settings: ServiceSettings, components: ServiceComponents, certificates: CertificateStore | None
-) -> Sequence[GrpcServer]:
+async def _start_grpc_servers(settings: ServiceSettings, components: ServiceComponents) -> Sequence[GrpcServer]:
     """Bind and start each of the service's gRPC servers that has a port configured, and return those servers."""
     started = []
     for grpc_server, port in (
@@ -343,7 +373,7 @@ async def _start_grpc_servers(
         (components.internal_grpc, settings.internal_grpc_port),
     ):
         if grpc_server is not None and port:
-            bind_grpc(grpc_server[0], settings.host, port, certificates)
+            bind_grpc(grpc_server[0], settings.host, port, get_certificate_store(settings.tls_directory))
             await grpc_server[0].start()
             started.append(grpc_server)
     return started
@@ -366,14 +396,14 @@ async def _drain(
         log.warning("shutdown: drain timed out; unfinished work is durable and resumes at the next start")
 
 
-async def _supervise(name: str, task: BackgroundTask, shutdown: ShutdownFuture) -> None:
-    """Run a background task with restarts until it is cancelled. Start a graceful shutdown on a fatal error."""
+async def _supervise(name: str, task: BackgroundTask, shutdown: ShutdownFuture | None) -> None:
+    """Run a background task with restarts until it is cancelled. Given `shutdown`, start it on a fatal error."""
     try:
         with use_context(UNTRACED):
-            await SupervisedTask(name, task, SystemClock(), FATAL_ERRORS).run()
+            await SupervisedTask(name, task, SystemClock(), () if shutdown is None else FATAL_ERRORS).run()
     except FATAL_ERRORS as error:
         log.exception("background task failed with a fatal error; shutting down", extra={"task": name})
-        if not shutdown.done():
+        if shutdown is not None and not shutdown.done():
             shutdown.set_exception(error)
 
 

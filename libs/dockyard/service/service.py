@@ -1,6 +1,5 @@
 """The declaration of a service, from which its process is built."""
 
-import asyncio
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -10,7 +9,7 @@ from typing import Any, Generic, Never, TypeVar, cast, overload
 
 import httpx
 import typing_extensions
-from fastapi import APIRouter
+from fastapi import APIRouter, FastAPI
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
@@ -22,6 +21,7 @@ from dockyard.choreography.declarations import Rule, get_publications
 from dockyard.choreography.runner import RuleRunner
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
+from dockyard.core.joined_unit import join_session
 from dockyard.db.roles import warn_about_excess_privileges
 from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
 from dockyard.erasure.eraser import ATTEMPT_TIMEOUT_SECONDS, Eraser, ErasureFunction, StoredTypes, erasure_failpoints
@@ -84,9 +84,16 @@ from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
 from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
+from dockyard.service import embedding
 from dockyard.service.failpoint_api import FAILPOINT_PATH, put_failpoint
 from dockyard.service.grpc_apis import DeclaredServicer, GrpcApis
-from dockyard.service.serve import ServiceComponents, ServiceDefinition, exit_if_run_directly
+from dockyard.service.serve import (
+    ServiceComponents,
+    ServiceDefinition,
+    exit_if_run_directly,
+    migrate_service,
+    open_task_group,
+)
 from dockyard.timers.http_api import timer_router
 from dockyard.transaction import Transaction
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
@@ -139,6 +146,7 @@ class Service(Generic[S]):
         metadata: The SQLAlchemy metadata of the service's tables, from which migrations are generated.
         migrations: The directory of the service's Alembic migrations. The framework migrates its own tables.
         description: One sentence for the OpenAPI document.
+        embedded: The service runs inside an application that has its own server and routes. See `lifespan`.
 
     Attributes:
         app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
@@ -154,8 +162,13 @@ class Service(Generic[S]):
         metadata: MetaData | None = None,
         migrations: Path | None = None,
         description: str = "",
+        embedded: bool = False,
     ) -> None:
-        exit_if_run_directly(name)
+        if embedded:
+            settings = embedding.with_embedded_defaults(settings)
+        else:
+            exit_if_run_directly(name)
+        self._is_embedded = embedded
         self.name = name
         self.metadata = metadata
         self.migrations = migrations
@@ -187,7 +200,8 @@ class Service(Generic[S]):
     def context(self) -> ServiceContext:
         """The infrastructure of the current run. Raises `RuntimeError` if the service is not running."""
         if self._context is None:
-            raise RuntimeError(f"the service {self.name} is not running")
+            remedy = ": enter `service.lifespan(app)` in the application's lifespan" if self._is_embedded else ""
+            raise RuntimeError(f"the service {self.name} is not running{remedy}")
         return self._context
 
     @property
@@ -196,16 +210,23 @@ class Service(Generic[S]):
         return cast(S, self.context.settings)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Transaction]:
+    async def transaction(self, session: AsyncSession | None = None) -> AsyncIterator[Transaction]:
         """Open a transaction that commits when the block ends. For a write that clients may retry, use `command`.
 
         Unlike a handler's, it is ended if it stays idle for `DATABASE_IDLE_TRANSACTION_TIMEOUT_SECONDS`, 3 by default.
 
+        Args:
+            session: The application's own session on asyncpg, whose transaction the block joins instead. The block is
+                then a savepoint, and what it does through `tx` commits if and when the session commits, after the
+                block. Database errors are SQLAlchemy's. See docs/how-to/add-to-an-existing-app.md for the guarantees.
+
         Raises:
             UnavailableError: If nothing was committed.
             InDoubtError: If the connection was lost during the commit.
+            TypeError: If `session` is not an `AsyncSession` on asyncpg.
+            RuntimeError: If `session` is in autocommit mode or on another database, or commits inside the block.
         """
-        async with self.context.unit() as unit:
+        async with self.context.unit() if session is None else join_session(self.context, session) as unit:
             yield Transaction(unit)
 
     @asynccontextmanager
@@ -801,39 +822,74 @@ class Service(Generic[S]):
         """
         async with self._open(settings, clock or SystemClock(), safeguards) as context:
             try:
-                async with asyncio.TaskGroup() as group:
+                async with open_task_group() as group:
                     tasks = [group.create_task(_call(task)) for task in context.tasks if background_tasks]
                     yield context
                     for task in tasks:
                         task.cancel()
-            except BaseExceptionGroup as errors:
-                raise errors.exceptions[0] if len(errors.exceptions) == 1 else errors from None
             finally:
                 for drain in context.drain_hooks:
                     await drain()
 
+    @asynccontextmanager
+    async def lifespan(self, app: FastAPI, *, migrate: bool = False, **settings: object) -> AsyncIterator[None]:
+        """Run an embedded service while an application runs: enter it in the application's lifespan, or pass it as one.
+
+        Each of the server's workers is a replica. It runs sagas, timers, the outbox relay and subscribers on a pool of
+        its own, and serves the admin and gRPC ports that the settings name. It does not serve `Service.app`.
+
+        Args:
+            app: The application. Its routes can then use `authenticate` and `rate_limit`.
+            migrate: Create or upgrade the framework's tables first, as `python -m dockyard PACKAGE migrate` does.
+            **settings: Settings that replace the environment's, such as `database_url=engine.url`. The framework's
+                tables are in the schema `dockyard`, unless `database_schema` names another.
+
+        Raises:
+            InvalidSettingsError: If a setting is missing, unknown or invalid.
+            StartupError: If the service is not embedded, or its database or a port is not usable.
+        """
+        if not self._is_embedded:
+            raise StartupError(f"to run {self.name} in your own application, pass `embedded=True` to `Service`")
+        values = embedding.load_embedded_settings(self.settings_class, settings)
+        with embedding.fill_in_telemetry(self.name, values):
+            if migrate:
+                await migrate_service(self.process, values)
+            async with self._build(values) as components, embedding.run_embedded(values, components):
+                app.state.dockyard_app = self.app
+                yield
+
     @property
     def process(self) -> ServiceDefinition[S]:
         """The definition from which `python -m dockyard` runs or migrates the service."""
-        return ServiceDefinition(self.name, self.settings_class, self.migrations, self._build, self.metadata)
+        return ServiceDefinition(
+            self.name, self.settings_class, self.migrations, self._build, self.metadata, self._is_embedded
+        )
 
     @asynccontextmanager
     async def _open(self, settings: S, clock: Clock, safeguards: SafeguardFactories) -> AsyncIterator[ServiceContext]:
-        from dockyard.db.schema import check_schema, require_migrations  # noqa: PLC0415  (loads Alembic)
-
         if self._context is not None:
             raise RuntimeError(f"the service {self.name} is already running in this process")
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
                 self.check_personal_data()
-                require_migrations(self.name, self.migrations)
-                await check_schema(self.context.database, self.migrations, self.name)
+                await self._check_schema()
                 for resource in self._resources:
                     await resource.open(self.context)
                 await self._protect_apis(self.context)
                 yield self.context
         finally:
             self._context = None
+
+    async def _check_schema(self) -> None:
+        from dockyard.db import schema  # noqa: PLC0415  (loads Alembic)
+
+        schema.require_migrations(self.name, self.migrations)
+        try:
+            await schema.check_schema(self.context.database, self.migrations, self.name)
+        except schema.SchemaMismatchError as error:
+            if self._is_embedded:
+                error.add_note("To migrate at startup, pass `migrate=True` to `service.lifespan`.")
+            raise
 
     @asynccontextmanager
     async def _build(
@@ -872,7 +928,7 @@ class Service(Generic[S]):
         require_access_rules(self.app, self.admin_app)
         prepare_mounted_apps(self.app, self.admin_app)
         grpc_apis = context.get(self._create_grpc_apis)
-        if grpc_apis.allows_users or not has_only_own_authentication(self.app):
+        if grpc_apis.allows_users or not (self._is_embedded or has_only_own_authentication(self.app)):
             require_issuer(context.settings)
         if methods := [*grpc_apis.find_undeclared()]:
             raise StartupError(

@@ -47,12 +47,17 @@ class _JsonFormatter(logging.Formatter):
             return json.dumps(line, default=str)
 
 
-def configure_logging(service: str, level: str, stream: TextIO = sys.stderr) -> None:
-    """Write all logs of this process to `stream` as JSON lines, replacing the existing log handlers."""
+def create_json_handler(service: str, stream: TextIO = sys.stderr) -> logging.Handler:
+    """Create a log handler that writes JSON lines to `stream`."""
     handler = logging.StreamHandler(stream)
     handler.setFormatter(_JsonFormatter(service))
+    return handler
+
+
+def configure_logging(service: str, level: str, stream: TextIO = sys.stderr) -> None:
+    """Write all logs of this process to `stream` as JSON lines, replacing the existing log handlers."""
     root = logging.getLogger()
-    root.handlers[:] = [handler]
+    root.handlers[:] = [create_json_handler(service, stream)]
     root.setLevel(level)
     # The INFO logs of these libraries duplicate Dockyard's own.
     for name in ("uvicorn", "uvicorn.error", "uvicorn.access", "httpx", "httpcore", "alembic", "grpc"):

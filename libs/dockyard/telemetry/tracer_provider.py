@@ -67,9 +67,18 @@ def _build_provider(service: str) -> TracerProvider:
     return provider
 
 
-def _build_exporter() -> SpanExporter | None:
+def is_exporter_configured() -> bool:
+    """Return whether the `OTEL_*` environment variables ask for traces to be exported."""
+    return _get_exporter_name() != "none"
+
+
+def _get_exporter_name() -> str:
     endpoint = _getenv_first(otel.OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, otel.OTEL_EXPORTER_OTLP_ENDPOINT)
-    match _getenv_first(TRACES_EXPORTER).lower() or ("otlp" if endpoint else "none"):
+    return _getenv_first(TRACES_EXPORTER).lower() or ("otlp" if endpoint else "none")
+
+
+def _build_exporter() -> SpanExporter | None:
+    match _get_exporter_name():
         case "none":
             return None
         case "console":

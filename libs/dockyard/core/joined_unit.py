@@ -1,0 +1,202 @@
+"""A unit of work inside a transaction of the application's own SQLAlchemy session. See ADR 81.
+
+The unit is a savepoint, and its buffered writes are sent before that savepoint is released. Its `after_commit`
+callbacks start sagas and fill caches from memory, so they must run only if those writes have committed. The session's
+commit does not prove that: an enclosing savepoint may have been rolled back, PostgreSQL rolls a failed transaction back
+without an error, and the session may be part of a connection's transaction. So the transaction counts its units in a
+setting, which PostgreSQL rolls back together with their writes.
+"""
+
+import secrets
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from weakref import WeakSet
+
+from sqlalchemy import Engine, event, text
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
+from sqlalchemy.orm import Session, SessionTransaction
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.joined_connection import JoinedConnection
+from dockyard.db.session import HandlerSession
+
+_UNIT_COUNT = "coalesce(nullif(current_setting('application.dockyard_units', true), ''), '0')::int"
+SELECT_UNIT_COUNT = text(f"SELECT {_UNIT_COUNT}")
+# Also makes the commit durable. A saga could otherwise call its participants, and then vanish in a crash.
+COUNT_UNIT = text(
+    f"""
+    SELECT set_config('application.dockyard_units', ({_UNIT_COUNT} + 1)::text, true)::int,
+           CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END
+    """
+)
+TRY_LOCK = text("SELECT pg_try_advisory_xact_lock(:key)")
+
+BLOCK = "the block of `service.transaction(session)`"
+
+
+@asynccontextmanager
+async def join_session(context: ServiceContext, session: AsyncSession) -> AsyncIterator[UnitOfWork]:
+    """Open a unit of work in a session's transaction. See `Service.transaction`."""
+    pooled = await _get_connection(session)
+    connection = JoinedConnection(session, pooled, context.database.schema)
+    await _require_transaction(connection)
+    await context.get(_KnownEngines).check(pooled.sync_engine, connection)
+    if _CommitListener not in session.info:
+        session.info[_CommitListener] = _CommitListener(session.sync_session)
+    listener: _CommitListener = session.info[_CommitListener]
+    if listener.is_in_block:
+        raise RuntimeError(f"this session is already in {BLOCK}: pass that block's `tx` on")
+    unit = UnitOfWork(context, connection)
+    async with session.begin_nested():
+        await session.connection()  # Sends the SAVEPOINT.
+        listener.add(await connection.scalar(COUNT_UNIT), unit, connection)
+        guard = _BlockGuard(session.sync_session, unit, connection)
+        with guard.watching(listener):
+            yield unit
+            if guard.has_writes_to_send():
+                await unit.flush()
+
+
+async def _get_connection(session: object) -> AsyncConnection:
+    if isinstance(session, AsyncSession):
+        if isinstance(session.sync_session, HandlerSession):
+            raise TypeError("this session belongs to a Dockyard transaction: use that transaction's `tx` instead")
+        pooled = await session.connection()
+        if pooled.dialect.driver == "asyncpg":
+            return pooled
+        found = f"a session on {pooled.dialect.name}+{pooled.dialect.driver}"
+    else:
+        found = f"a {type(session).__name__}"
+    raise TypeError(
+        f"`service.transaction` cannot join {found}. Pass an `AsyncSession` whose engine has a `postgresql+asyncpg://`"
+        " URL (for an `async_scoped_session`, the result of calling it). Or pass no session, and make your writes"
+        " through `tx.session`"
+    )
+
+
+async def _require_transaction(connection: JoinedConnection) -> None:
+    if not connection.is_in_transaction:
+        await connection.execute(SELECT_UNIT_COUNT)  # SQLAlchemy sends BEGIN with the first statement.
+    if not connection.is_in_transaction:
+        raise RuntimeError(
+            "this session has no transaction to join, because its isolation level is AUTOCOMMIT: use another level"
+        )
+
+
+class _KnownEngines:
+    """The application's engines that have been seen to connect to the service's database."""
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self._engines: WeakSet[Engine] = WeakSet()
+
+    async def check(self, engine: Engine, connection: JoinedConnection) -> None:
+        """Raise `RuntimeError` if a lock of the engine's connection does not block the service's own connections."""
+        if engine in self._engines:
+            return
+        lock, database = {"key": secrets.randbits(63)}, self._context.database
+        await connection.execute(TRY_LOCK, lock)
+        async with database.read() as own:
+            if await own.scalar(TRY_LOCK, lock):
+                raise RuntimeError(
+                    f"this session is not connected to {database.name}, the database of {self._context.name}:"
+                    " give the service the `database_url` of the session's engine, and do not use a read replica"
+                )
+        self._engines.add(engine)
+
+
+class _CommitListener:
+    """The listener that runs the callbacks of a session's units, once they are known to have committed."""
+
+    def __init__(self, session: Session) -> None:
+        self.is_in_block = False
+        # By their number in the transaction. A unit that was rolled back stays until its number is used again.
+        self._units: dict[int, UnitOfWork] = {}
+        self._connection: JoinedConnection | None = None
+        self._committing_count = 0
+        event.listen(session, "before_commit", self._before_commit)
+        event.listen(session, "after_commit", self._after_commit)
+        event.listen(session, "after_transaction_end", self._on_end)
+
+    def add(self, number: int, unit: UnitOfWork, connection: JoinedConnection) -> None:
+        self._units[number], self._connection = unit, connection
+
+    def _before_commit(self, session: Session) -> None:
+        if self._units and not session.in_nested_transaction():
+            # This raises if an earlier statement has failed, so the application learns that nothing commits.
+            self._committing_count = session.connection().execute(SELECT_UNIT_COUNT).scalar_one()
+
+    def _after_commit(self, _session: Session) -> None:
+        # If the transaction is still open, only a savepoint has ended, or a connection owns the transaction. In the
+        # second case, the framework's polling finds the writes.
+        if self._connection is not None and not self._connection.is_in_transaction:
+            for number, unit in self._units.items():
+                if number <= self._committing_count:
+                    unit.notify_committed()
+
+    def _on_end(self, _session: Session, transaction: SessionTransaction) -> None:
+        if transaction.parent is None:
+            self._units, self._connection, self._committing_count = {}, None, 0
+
+
+class _BlockGuard:
+    """The listener that keeps the application from committing or rolling back only a part of an open unit."""
+
+    def __init__(self, session: Session, unit: UnitOfWork, connection: JoinedConnection) -> None:
+        self._session = session
+        self._unit = unit
+        self._connection = connection
+        self._savepoint = session.get_nested_transaction()
+        # The number of items that the unit had buffered when each savepoint within the block began.
+        self._counts: dict[SessionTransaction, int] = {}
+        self._is_partly_rolled_back = False
+
+    @contextmanager
+    def watching(self, listener: _CommitListener) -> Iterator[None]:
+        """Watch the session during the block, and close the unit afterwards."""
+        handlers: dict[str, Callable[..., None]] = {
+            "before_commit": self._before_commit,
+            "after_transaction_create": self._on_begin,
+            "after_soft_rollback": self._on_rollback,
+            "after_transaction_end": self._on_end,
+        }
+        for name, handler in handlers.items():
+            event.listen(self._session, name, handler)
+        listener.is_in_block = True
+        try:
+            yield
+        finally:
+            listener.is_in_block = False
+            self._close()
+            for name, handler in handlers.items():
+                event.remove(self._session, name, handler)
+
+    def has_writes_to_send(self) -> bool:
+        """Return False if the application has rolled back the whole unit. Raises `RuntimeError` if only a part."""
+        if self._unit.is_closed:
+            return False
+        if not self._session.is_active:
+            raise RuntimeError(f"a flush has failed in {BLOCK}: let its error leave the block")
+        if self._is_partly_rolled_back:
+            raise RuntimeError(f"`tx` was used in a savepoint that was rolled back: put {BLOCK} inside that savepoint")
+        return True
+
+    def _before_commit(self, session: Session) -> None:
+        if not self._unit.is_closed and session.get_nested_transaction() is self._savepoint:
+            raise RuntimeError(f"the session cannot commit inside {BLOCK}: commit after it")
+
+    def _on_begin(self, _session: Session, transaction: SessionTransaction) -> None:
+        self._counts[transaction] = self._unit.deferred_count
+
+    def _on_rollback(self, _session: Session, transaction: SessionTransaction) -> None:
+        if self._counts.get(transaction) != self._unit.deferred_count:
+            self._is_partly_rolled_back = True
+
+    def _on_end(self, _session: Session, transaction: SessionTransaction) -> None:
+        if transaction is self._savepoint:
+            self._close()
+
+    def _close(self) -> None:
+        self._unit.is_closed = True
+        self._connection.release()

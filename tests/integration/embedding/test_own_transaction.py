@@ -1,0 +1,405 @@
+"""Tests that what an application does through `service.transaction(session)` commits with its session or not at all."""
+
+import logging
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Annotated, Any
+
+import httpx
+import pytest
+from fastapi import FastAPI, Security
+from pydantic import BaseModel
+from sqlalchemy import URL, make_url, text
+from sqlalchemy.exc import DBAPIError, IntegrityError
+from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+
+from dockyard import (
+    Aggregate,
+    Caller,
+    DockyardError,
+    Saga,
+    SagaRun,
+    Service,
+    SignalOutcome,
+    Topic,
+    Transaction,
+    authenticate,
+)
+from dockyard.errors import StartupError
+from dockyard.http import on_dockyard_error
+from dockyard_cli.local.ports import free_port
+from tests import kept_connections
+from tests.conftest import DatabaseFactory
+from tests.tokens import AUTH_SETTINGS, bearer
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Note(Base):
+    """A table of the application, which has the name of one of the framework's."""
+
+    __tablename__ = "events"
+    text: Mapped[str] = mapped_column(primary_key=True)
+
+
+class Text(BaseModel):
+    value: str
+
+
+@dataclass(frozen=True)
+class Opened:
+    pass
+
+
+class Account(Aggregate, events=[Opened]):
+    def apply(self, event: object) -> None:
+        pass
+
+
+NOTES = Topic("notes", events=[Text], publishers=["notes"], subscribers=["readers"])
+review = Saga("review", input=Text)
+
+
+@review.local(compensate=False)
+async def begin(tx: Transaction, run: SagaRun[Text]) -> None:
+    tx.session.add(Note(text=f"began {run.input.value}"))
+
+
+approval = review.wait("approval", signal=Text, timeout=timedelta(days=1))
+
+
+@review.on_abort
+async def note_abort(tx: Transaction, run: SagaRun[Text]) -> None:
+    tx.session.add(Note(text="aborted"))
+
+
+service = Service("notes", embedded=True)
+service.publishes(NOTES)
+sagas = service.coordinator(review)
+
+
+@service.command()
+async def remind(tx: Transaction, request: Text) -> None:
+    pass
+
+
+COUNT_WRITES = """
+    SELECT (SELECT count(*) FROM events WHERE text = 'mine'), (SELECT count(*) FROM dockyard.sagas),
+           (SELECT count(*) FROM dockyard.outbox), (SELECT count(*) FROM dockyard.durable_timers),
+           (SELECT count(*) FROM dockyard.events)
+"""
+EVERYTHING, NOTHING = [(1, 1, 1, 1, 1)], [(0, 0, 0, 0, 0)]
+
+
+@dataclass
+class Application:
+    """An application with its own engine, in which the service runs."""
+
+    url: str
+    engine: AsyncEngine
+    committed: list[str]
+
+    def session(self, **options: Any) -> AsyncSession:
+        return AsyncSession(self.engine.execution_options(**options))
+
+    async def write_everything(self, session: AsyncSession) -> str:
+        session.add(Note(text="mine"))
+        async with service.transaction(session) as tx:
+            return self.use(tx)
+
+    def use(self, tx: Transaction) -> str:
+        saga_id = tx.new_id("rev")
+        sagas.start(tx, review, saga_id, Text(value=saga_id))
+        tx.publish(NOTES, Text(value="a"), key="a")
+        tx.schedule(remind, Text(value="a"), after=timedelta(days=1))
+        tx.add(account := Account(saga_id))
+        account.record(Opened())
+        tx.after_commit(lambda: self.committed.append(saga_id))
+        return saga_id
+
+    async def start_waiting_saga(self) -> str:
+        async with self.session() as session, session.begin():
+            saga_id = await self.write_everything(session)
+        assert await state_of(saga_id) == "waiting"
+        return saga_id
+
+
+async def rows(url: str, query: str) -> list[tuple[Any, ...]]:
+    return [tuple(row) for row in await kept_connections.fetch(url, query)]
+
+
+async def has_lease() -> bool:
+    return service.context.membership.token > 0
+
+
+async def state_of(saga_id: str) -> str:
+    return (await sagas.wait(saga_id, WAIT_TIMEOUT_SECONDS)).state
+
+
+def to_sqlalchemy(url: str) -> URL:
+    return make_url(url).set(drivername="postgresql+asyncpg")
+
+
+@pytest.fixture
+async def app(make_database: DatabaseFactory) -> AsyncIterator[Application]:
+    url = await make_database("notes")
+    engine = create_async_engine(to_sqlalchemy(url))
+    async with engine.begin() as connection:
+        await connection.run_sync(Base.metadata.create_all)
+    async with service.lifespan(FastAPI(), database_url=engine.url, migrate=True):
+        await until(has_lease)  # A saga that starts earlier waits for the next sweep.
+        yield Application(url, engine, [])
+    await engine.dispose()
+
+
+async def roll_back(app: Application, session: AsyncSession) -> None:
+    await app.write_everything(session)
+    await session.rollback()
+    await session.commit()
+
+
+async def close_without_commit(app: Application, session: AsyncSession) -> None:
+    await app.write_everything(session)
+
+
+async def roll_back_an_enclosing_savepoint(app: Application, session: AsyncSession) -> None:
+    savepoint = await session.begin_nested()
+    await app.write_everything(session)
+    await savepoint.rollback()
+    await session.commit()
+
+
+async def roll_back_a_savepoint_in_sql(app: Application, session: AsyncSession) -> None:
+    await session.execute(text("SAVEPOINT mine"))
+    await app.write_everything(session)
+    await session.execute(text("ROLLBACK TO mine"))
+    await session.commit()
+
+
+async def commit_after_a_failed_statement(app: Application, session: AsyncSession) -> None:
+    await app.write_everything(session)
+    with suppress(DBAPIError):
+        await session.execute(text("SELECT 1 / 0"))
+    with pytest.raises(DBAPIError, match="transaction is aborted"):
+        await session.commit()
+
+
+async def roll_back_the_transaction_of_the_connection(app: Application, _: AsyncSession) -> None:
+    async with app.engine.connect() as connection:
+        await connection.begin()
+        async with AsyncSession(connection, join_transaction_mode="create_savepoint") as session:
+            await app.write_everything(session)
+            await session.commit()
+
+
+async def catch_an_error_of_the_block(app: Application, session: AsyncSession) -> None:
+    with suppress(KeyError):
+        async with service.transaction(session) as tx:
+            session.add(Note(text="mine"))
+            app.use(tx)
+            await tx.unit.flush()
+            raise KeyError
+    await session.commit()
+
+
+async def commit_inside_the_block(app: Application, session: AsyncSession) -> None:
+    session.add(Note(text="mine"))
+    async with service.transaction(session) as tx:
+        app.use(tx)
+        with pytest.raises(RuntimeError, match="commit after it"):
+            await session.commit()
+
+
+async def roll_back_inside_the_block(app: Application, session: AsyncSession) -> None:
+    async with service.transaction(session) as tx:
+        app.use(tx)
+        await session.rollback()
+        with pytest.raises(RuntimeError, match="has ended"):
+            app.use(tx)
+    await session.commit()
+
+
+async def roll_back_a_savepoint_inside_the_block(app: Application, session: AsyncSession) -> None:
+    with pytest.raises(RuntimeError, match="inside that savepoint"):  # noqa: PT012
+        async with service.transaction(session) as tx:
+            savepoint = await session.begin_nested()
+            app.use(tx)
+            await savepoint.rollback()
+    await session.commit()
+
+
+async def catch_a_failed_flush_inside_the_block(app: Application, session: AsyncSession) -> None:
+    with pytest.raises(RuntimeError, match="a flush has failed"):  # noqa: PT012
+        async with service.transaction(session):
+            await session.execute(text("INSERT INTO events VALUES ('mine')"))
+            session.add(Note(text="mine"))
+            with suppress(IntegrityError):
+                await session.flush()
+    await session.commit()
+
+
+WAYS_NOT_TO_COMMIT: list[Callable[[Application, AsyncSession], Awaitable[None]]] = [
+    roll_back,
+    close_without_commit,
+    roll_back_an_enclosing_savepoint,
+    roll_back_a_savepoint_in_sql,
+    commit_after_a_failed_statement,
+    roll_back_the_transaction_of_the_connection,
+    catch_an_error_of_the_block,
+    commit_inside_the_block,
+    roll_back_inside_the_block,
+    roll_back_a_savepoint_inside_the_block,
+    catch_a_failed_flush_inside_the_block,
+]
+
+
+async def test_nothing_is_stored_or_started_unless_the_session_commits_it(app: Application) -> None:
+    for not_commit in WAYS_NOT_TO_COMMIT:
+        async with app.session() as session:
+            await not_commit(app, session)
+        assert (await rows(app.url, COUNT_WRITES), app.committed) == (NOTHING, []), not_commit.__name__
+
+    saga_id = await app.start_waiting_saga()
+
+    assert (await rows(app.url, COUNT_WRITES), app.committed) == (EVERYTHING, [saga_id])
+    assert await rows(app.url, "SELECT text FROM events ORDER BY 1") == [(f"began {saga_id}",), ("mine",)]
+
+
+async def test_only_the_blocks_that_were_not_rolled_back_take_effect(app: Application) -> None:
+    kept = []
+    async with app.session() as session:
+        for is_kept in (True, False, False, True, False):
+            savepoint = await session.begin_nested()
+            async with service.transaction(session) as tx:
+                kept += [app.use(tx)] * is_kept
+                with suppress(IntegrityError):  # A savepoint in which `tx` is not used.
+                    async with session.begin_nested():
+                        session.add(Note(text="once"))
+            await (savepoint.commit() if is_kept else savepoint.rollback())
+        assert app.committed == []
+        await session.commit()
+        await session.execute(text("SELECT"))
+        await session.commit()
+
+    assert app.committed == kept
+    assert await rows(app.url, "SELECT saga_id FROM dockyard.sagas ORDER BY 1") == [(key,) for key in sorted(kept)]
+
+
+async def test_a_signal_and_an_abort_take_effect_only_with_the_commit(app: Application) -> None:
+    saga_id = await app.start_waiting_saga()
+
+    async with app.session() as session:
+        async with service.transaction(session) as tx:
+            assert await sagas.abort(tx, saga_id, "cancelled", "")
+        await session.rollback()
+        async with service.transaction(session) as tx:
+            assert await sagas.signal(tx, saga_id, approval, Text(value="first")) is SignalOutcome.ACCEPTED
+        await session.rollback()
+        async with service.transaction(session) as tx:
+            assert await sagas.signal(tx, saga_id, approval, Text(value="second")) is SignalOutcome.ACCEPTED
+        await session.commit()
+
+    assert await state_of(saga_id) == "completed"
+    assert await rows(app.url, "SELECT FROM events WHERE text = 'aborted'") == []
+
+
+@pytest.mark.parametrize("isolation_level", ["REPEATABLE READ", "SERIALIZABLE"])
+async def test_a_signal_from_an_old_snapshot_fails_with_the_error_that_the_application_retries(
+    app: Application, isolation_level: str
+) -> None:
+    saga_id = await app.start_waiting_saga()
+
+    async with app.session(isolation_level=isolation_level) as late:
+        await late.execute(text("SELECT FROM events"))
+        async with app.session(isolation_level=isolation_level) as session:
+            async with service.transaction(session) as tx:
+                await sagas.abort(tx, saga_id, "cancelled", "")
+            await session.commit()
+        with pytest.raises(DBAPIError, match="could not serialize"):
+            async with service.transaction(late) as tx:
+                await sagas.signal(tx, saga_id, approval, Text(value="late"))
+
+    assert await state_of(saga_id) == "compensated"
+    assert await rows(app.url, "SELECT FROM events WHERE text = 'aborted'") == [()]
+
+
+async def test_the_commit_is_durable_even_if_the_connection_asks_for_less(app: Application) -> None:
+    async with app.session() as session:
+        await session.execute(text("SET synchronous_commit = off"))
+        await app.write_everything(session)
+
+        assert await session.scalar(text("SHOW synchronous_commit")) == "on"
+
+
+async def test_mistakes_are_refused_with_the_remedy(app: Application, make_database: DatabaseFactory) -> None:
+    elsewhere = create_async_engine(to_sqlalchemy(await make_database("elsewhere")))
+    async with (
+        AsyncSession(elsewhere) as on_another_database,
+        app.session(isolation_level="AUTOCOMMIT") as in_autocommit,
+        app.session() as in_block,
+        service.transaction(in_block) as tx,
+        service.session() as of_the_framework,
+    ):
+        remedies: list[tuple[Any, str]] = [
+            (Session(), "cannot join a Session. Pass an `AsyncSession`"),
+            (on_another_database, "give the service the `database_url` of the session's engine"),
+            (in_autocommit, "AUTOCOMMIT: use another level"),
+            (in_block, "pass that block's `tx` on"),
+            (of_the_framework, "use that transaction's `tx`"),
+        ]
+        for session, remedy in remedies:
+            with pytest.raises((TypeError, RuntimeError), match=remedy):
+                async with service.transaction(session):
+                    pass
+    await elsewhere.dispose()
+    async with service.transaction() as own_tx:
+        pass
+
+    for ended in (tx, own_tx):
+        with pytest.raises(RuntimeError, match="use `tx` only inside"):
+            app.use(ended)
+
+
+async def test_the_lifespan_serves_the_admin_api_and_leaves_the_process_to_the_application(
+    make_database: DatabaseFactory,
+) -> None:
+    app, port = FastAPI(exception_handlers={DockyardError: on_dockyard_error}), free_port()
+
+    @app.get("/me")
+    async def get_me(caller: Annotated[Caller, Security(authenticate)]) -> str:
+        return caller.subject
+
+    def describe_process() -> object:
+        return signal.getsignal(signal.SIGTERM), [*logging.root.handlers], [*access_log.handlers]
+
+    access_log, handler = logging.getLogger("uvicorn.access"), logging.NullHandler()
+    access_log.addHandler(handler)
+    before, url = describe_process(), await make_database("notes")
+    async with (
+        service.lifespan(app, database_url=url, migrate=True, admin_http_port=port, **AUTH_SETTINGS),
+        httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://app") as http,
+        httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", trust_env=False) as admin,
+    ):
+        assert describe_process() == before
+        assert (await http.get("/me", headers=bearer("ada"))).json() == "ada"
+        assert (await http.get("/me")).json()["code"] == "unauthenticated"
+        assert (await admin.get("/v1/transactions")).status_code == 401
+        assert (await admin.get("/v1/transactions", headers=bearer("ada", "operator"))).status_code == 200
+    access_log.removeHandler(handler)
+
+    assert await rows(url, "SELECT FROM dockyard.replica_leases") == []
+
+
+async def test_a_service_that_cannot_be_embedded_says_why(make_database: DatabaseFactory) -> None:
+    url = await make_database("notes")
+    for unready, remedy in ((Service("plain"), "pass `embedded=True`"), (service, "`migrate=True`")):
+        with pytest.raises(StartupError, match=remedy):
+            async with unready.lifespan(FastAPI(), database_url=url):
+                pass
