@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from sqlalchemy import FromClause, (
+from sqlalchemy import (
     Exists,
+    FromClause,
     ScalarSelect,
     SQLColumnExpression,
     Text,
