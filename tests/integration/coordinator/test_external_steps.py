@@ -93,7 +93,10 @@ class Agency(Trips):
         async def quote(tx: Transaction, run: Run) -> Points:
             return Points(10 * run.input.nights)
 
-        @saga.external(when=lambda run: run.input.nights, **{"timeout_seconds": WAIT_TIMEOUT_SECONDS} | options)
+        # A condition writes the log, so only version 2 shows that the step itself makes `quote` durable.
+        when = (lambda run: run.input.nights) if version == 1 else None
+
+        @saga.external(when=when, **{"timeout_seconds": WAIT_TIMEOUT_SECONDS} | options)
         async def buy(call: ExternalCall, run: Run) -> Ticket:
             return await self.airline.issue(call, f"{run.input.passport} {run[quote].amount}")
 
