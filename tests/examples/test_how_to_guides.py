@@ -1,5 +1,6 @@
 """Tests of the code that the how-to guides include, and of the commands that they name."""
 
+import base64
 import json
 import os
 import re
@@ -12,7 +13,8 @@ from collections.abc import Iterator
 from typing import Annotated, Any
 
 import pytest
-from fastapi import FastAPI, Header, Response
+from fastapi import FastAPI, Header, Request, Response
+from standardwebhooks import Webhook
 
 from dockyard import PendingError, RejectedError, Service
 from dockyard.db import migrate
@@ -20,7 +22,7 @@ from dockyard.execution.barrier import Operation
 from dockyard.testing.running_system import run_system
 from dockyard_cli.cli import load_all_commands
 from dockyard_cli.system import System
-from examples.how_to import outside_api, pending_api, published_events, stored_events
+from examples.how_to import outside_api, pending_api, published_events, stored_events, webhooks
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import TRAVEL, copy_travel
@@ -165,6 +167,59 @@ async def test_an_outside_api_takes_effect_once_and_is_compensated(make_database
                 await visas.execute(action, refused, outside_api.VisaRequest(passport="expired"))
 
     assert (visa.number, len(consulate.numbers), consulate.withdrawn) == (1, 1, [1])
+
+
+async def test_a_webhook_is_signed_and_keeps_its_id_in_a_retry(
+    make_database: DatabaseFactory, clean_redis: str
+) -> None:
+    secret = f"whsec_{base64.b64encode(bytes(range(24))).decode()}"
+    partner = FastAPI()
+    verified: list[tuple[str, Any]] = []
+
+    @partner.post("/webhooks")
+    async def receive(request: Request) -> Response:
+        payload = Webhook(secret).verify(await request.body(), dict(request.headers))
+        verified.append((request.headers["webhook-id"], payload))
+        return Response(status_code=500 if len(verified) == 1 else 204)
+
+    async def is_retried() -> bool:
+        return len(verified) == 2
+
+    url = await framework_database(make_database)
+    settings: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "webhook_secret": secret}
+    async with (
+        serve_http(partner) as client,
+        run_service(webhooks.service, url, background_tasks=True, peers={"partner": str(client.base_url)}, **settings),
+    ):
+        await webhooks.lend(webhooks.BookLent(book_id="Éloge"), key="first")
+        await until(is_retried)
+
+    assert verified[0] == verified[1]
+    assert verified[0][1]["data"] == {"book_id": "Éloge"}
+
+
+EXTERNAL_SUBSCRIBER = """
+
+@service.subscribe_external(TRIPS, TripBooked, name="log", timeout_seconds=1)
+async def write_log(delivery, event):
+    with open(Path(__file__).with_name("delivered.txt"), "a") as file:
+        print(delivery.id, event.trip_id, file=file)
+"""
+
+
+@pytest.mark.sweep
+def test_an_external_subscriber_repeats_a_delivery_after_a_crash() -> None:
+    with server_directory() as directory:
+        travel = copy_travel(directory)
+        main = travel / "flights/main.py"
+        main.write_text(main.read_text() + EXTERNAL_SUBSCRIBER)
+        with run_system(System.load(travel / "dockyard.toml")) as system:
+            system.http("hotels", scopes=["staff:hotels"]).put("/hotels/ritz", json={"price": 100, "rooms": 9})
+            system.http("flights", scopes=["staff:flights"]).put("/flights/LH400", json={"price": 200, "seats": 9})
+            with system.crash_at("flights", "external-subscriber.after-call:external:trips:log"):
+                trip_id = system.http("trips").post("/trips", json=TRIP).json()["id"]
+        first, second = main.with_name("delivered.txt").read_text().splitlines()
+    assert first == second and first.endswith(trip_id)
 
 
 class Ministry:

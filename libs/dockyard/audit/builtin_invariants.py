@@ -62,7 +62,7 @@ SELECT_DUE_TIMERS = text(
       FROM dockyard.durable_timers WHERE due_at <= now() AND NOT parked
     """
 )
-SELECT_PUBLISHED = text("SELECT stream, last_number FROM dockyard.outbox_streams")
+SELECT_PUBLISHED = text("SELECT stream, consumed_up_to, last_number FROM dockyard.outbox_streams")
 SELECT_CONSUMED = text("SELECT stream, number FROM dockyard.inbox")
 COUNT_LAGGING_PROJECTIONS = text(
     "SELECT count(*) FROM dockyard.projections WHERE sequence < (SELECT max(sequence) FROM dockyard.events)"
@@ -149,10 +149,15 @@ async def external_calls_finish(db: Databases) -> AsyncIterator[Finding]:
 @invariant
 async def messages_are_consumed(db: Databases) -> AsyncIterator[Finding]:
     """Wait until every message is published, and read by each subscriber that has ever run."""
-    published = {stream: last for session in db.values() for stream, last in await session.execute(SELECT_PUBLISHED)}
+    published = {row.stream: row for session in db.values() for row in await session.execute(SELECT_PUBLISHED)}
     for service, session in db.items():
         offsets = await session.execute(SELECT_CONSUMED)
-        unread = sum(max(0, published.get(stream, 0) - number) for stream, number in offsets)
+        # A subscriber that was removed from its topic keeps its offsets, but the publisher purges past them.
+        unread = sum(
+            max(0, published[stream].last_number - max(number, published[stream].consumed_up_to))
+            for stream, number in offsets
+            if stream in published
+        )
         yield InFlight(f"messages in {service}", unread + await session.scalar(COUNT_WAITING_MESSAGES))
 
 

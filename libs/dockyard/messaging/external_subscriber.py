@@ -14,6 +14,8 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+import httpx
+
 from dockyard.core.context import ServiceContext
 from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, UnavailableError, UnknownContractError
 from dockyard.execution.signatures import check_handler, name_of
@@ -229,7 +231,7 @@ class ExternalSubscriber:
 
     async def _assess_failure(self, message: LeasedMessage, error: Exception) -> FailedDelivery:
         """Decide whether a failure counts towards a dead letter, and when to retry. Pause if an outage explains it."""
-        transient = InDoubtError(str(error)) if isinstance(error, OSError) else as_failure(error)
+        transient = _as_transient(error)
         if transient is None:
             counts = True
         elif isinstance(transient, UnknownContractError):
@@ -239,13 +241,27 @@ class ExternalSubscriber:
         else:
             counts = False
             await self._clock.sleep(OUTAGE_PAUSE_SECONDS)
-        description = to_safe_text(describe_exception(error), ERROR_LENGTH_MAX)
+        description = _describe(error)
         if counts or not message.failing_seconds:
             extra = {"group": self.group, "message_id": message.message_id, "error": description}
             log.warning("delivery failed", extra=extra, exc_info=None if transient else error)
         requested_seconds = min(transient.retry_after_seconds or 0, RETRY_AFTER_SECONDS_MAX) if transient else 0
         backoff_seconds = min(RETRY_DELAY_SECONDS + message.failing_seconds / 2, BACKOFF_SECONDS_MAX)
         return FailedDelivery(message, description, counts, max(backoff_seconds, requested_seconds))
+
+
+def _as_transient(error: BaseException) -> UnavailableError | InDoubtError | None:
+    """Extend `as_failure` to the errors of sockets, and to those of a handler's `TaskGroup` if all are transient."""
+    if isinstance(error, ExceptionGroup):
+        failures = [_as_transient(inner) for inner in error.exceptions]
+        return failures[0] if all(failures) else None
+    return InDoubtError(str(error)) if isinstance(error, OSError) else as_failure(error)
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, httpx.HTTPStatusError):  # Its text has the URL, which may have a secret.
+        return f"the outside system responded with {error.response.status_code}"
+    return to_safe_text(describe_exception(error), ERROR_LENGTH_MAX)
 
 
 async def watch_abandoned_queues(context: ServiceContext, groups: Collection[str]) -> None:

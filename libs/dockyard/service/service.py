@@ -513,6 +513,11 @@ class Service(Generic[S]):
         return tuple(self._sagas)
 
     @property
+    def declared_external_subscribers(self) -> Sequence[str]:
+        """The queues of the service's external subscribers, as ``external:TOPIC:NAME``, for `dockyard check`."""
+        return tuple(self._messaging.external)
+
+    @property
     def published_topics(self) -> Sequence[Topic]:
         """The topics that the service has declared with `publishes` or in its choreography rules."""
         return tuple(self._messaging.published)
@@ -615,7 +620,7 @@ class Service(Generic[S]):
             *more_types: Further types for the same handler.
             name: The name of the queue, unique for the topic. Stored events carry it, so keep it across releases.
             when: A filter. An event for which it returns False is skipped.
-            timeout_seconds: How long one call may run before it is cancelled. Defaults to 8. After a crash, the keys
+            timeout_seconds: How long one call may run before it is cancelled. Defaults to 8. After a restart, the keys
                 that were in flight wait for this time and 5 seconds more.
             concurrency_max: How many keys one replica delivers at a time.
 

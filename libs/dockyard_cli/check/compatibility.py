@@ -96,6 +96,10 @@ REMOVAL_REMEDIES = {
     "event": "keep the type under this name until no release publishes it, and the subscribers have no lag",
     "publisher": "keep it in `publishers` until the subscribers have no lag, or they never read its last events",
     "subscriber": "keep it in `subscribers` until it has no lag, or the events that it has not read are purged",
+    "external subscriber": (
+        "keep it under this name until it has no lag, or its events become dead letters; if the service no longer reads"
+        " the topic, also remove it from `subscribers`"
+    ),
 }
 
 
@@ -110,6 +114,9 @@ def find_changes(old: SystemContracts, new: SystemContracts) -> list[CheckFindin
         findings += _compare_timers(f"{name}: ", before, after)
         findings += _compare_each(f"{name}: ", "saga", before.sagas, after.sagas, _compare_saga)
         findings += _compare_each(f"{name}: ", "aggregate", before.aggregates, after.aggregates, _compare_aggregate)
+        findings += _compare_names(
+            f"{name}: ", "external subscriber", before.external_subscribers, after.external_subscribers
+        )
     return [*findings, *_compare_each("", "topic", old.topics, new.topics, _compare_topic)]
 
 
@@ -124,6 +131,10 @@ def _compare_each(
             yield CheckFinding(subject, "it was added")
         else:
             yield from compare(subject, old[name], new[name])
+
+
+def _compare_names(prefix: str, noun: str, old: tuple[str, ...], new: tuple[str, ...]) -> Findings:
+    return _compare_each(prefix, noun, dict.fromkeys(old), dict.fromkeys(new), lambda *_: iter(()))
 
 
 def _compare_payload(subject: str, old: Payload, new: Payload, *, remedies: Remedies, part: str = "") -> Findings:
@@ -207,10 +218,7 @@ def _compare_topic(subject: str, old: TopicContract, new: TopicContract) -> Find
             f"the number of partitions changed from {old.partitions} to {new.partitions}",
             "restore it, or stop the publishers until the subscribers have no lag: a key's events would be reordered",
         )
-    for noun, before, after in (
-        ("publisher", old.publishers, new.publishers),
-        ("subscriber", old.subscribers, new.subscribers),
-    ):
-        yield from _compare_each(f"{subject}: ", noun, dict.fromkeys(before), dict.fromkeys(after), lambda *_: iter(()))
+    yield from _compare_names(f"{subject}: ", "publisher", old.publishers, new.publishers)
+    yield from _compare_names(f"{subject}: ", "subscriber", old.subscribers, new.subscribers)
     compare_event = partial(_compare_payload, remedies=PUBLISHED_EVENT_REMEDIES)
     yield from _compare_each(f"{subject}: ", "event", old.events, new.events, compare_event)

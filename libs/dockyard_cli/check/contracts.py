@@ -122,6 +122,7 @@ class ServiceContracts(_Record, frozen=True):
         sagas: Each version of each saga, under a key such as `book-trip v1`.
         aggregates: Each aggregate's events, by stored name. Its snapshots are no contract, because a release ignores
             those that have other fields.
+        external_subscribers: The name of each external subscriber's queue.
     """
 
     actions: dict[str, ActionContract] = {}
@@ -129,6 +130,7 @@ class ServiceContracts(_Record, frozen=True):
     timers: dict[str, Payload] = {}
     sagas: dict[str, SagaContract] = {}
     aggregates: dict[str, dict[str, StoredEventContract]] = {}
+    external_subscribers: tuple[str, ...] = ()
 
 
 class SystemContracts(_Record, frozen=True):

@@ -31,7 +31,7 @@ def find_aggregates(base: type[Aggregate] = Aggregate) -> Iterator[type[Aggregat
 def describe_contracts(
     service: Service[Any], aggregates: Iterable[type[Aggregate]], system_services: Collection[str]
 ) -> ServiceContracts:
-    """Describe a service's actions, commands, sagas and aggregates."""
+    """Describe a service's actions, commands, sagas, aggregates and external subscribers."""
     return ServiceContracts(
         actions={
             registered.action.name: ActionContract(
@@ -49,6 +49,7 @@ def describe_contracts(
             for saga in service.declared_sagas
         },
         aggregates={definition_of(cls).name: _describe_aggregate(cls) for cls in aggregates},
+        external_subscribers=tuple(sorted(service.declared_external_subscribers)),
     )
 
 

@@ -22,6 +22,10 @@ INSERT_HOLD = """
     INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
     VALUES ('trp_1', 'reserve-room', 'reserve-room', 'trips', 'reserve', '', '', now() - interval '%s')
 """
+INSERT_OFFSETS = """
+    INSERT INTO inbox (consumer_group, stream, number) VALUES ('trips-trips', 'trips:trips:0', 3);
+    INSERT INTO outbox_streams (stream, last_number, consumed_up_to) VALUES ('trips:trips:0', 5, %d)
+"""
 
 
 @pytest_asyncio.fixture
@@ -103,8 +107,10 @@ async def test_violation_is_reported_if_two_settled_scans_find_it(scans: list[li
         (INSERT_SAGA % ("1 h", "ended"), [], [], []),
         (INSERT_HOLD % "-1 h", ["holds in trips"], [], []),
         (INSERT_HOLD % "1 h", [], ["holds_are_resolved"], []),
+        (INSERT_OFFSETS % 3, ["messages in trips"], [], []),
+        (INSERT_OFFSETS % 5, [], [], []),
     ],
-    ids=["running", "stuck", "parked", "ended", "held", "expired"],
+    ids=["running", "stuck", "parked", "ended", "held", "expired", "unread", "unsubscribed"],
 )
 async def test_builtin_invariants_tell_stuck_work_from_work_in_flight(
     urls: dict[str, str], statement: str, in_flight: list[str], violations: list[str], warnings: list[str]

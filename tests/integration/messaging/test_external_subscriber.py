@@ -17,6 +17,9 @@ from dockyard.messaging import Delivery, external_subscriber
 from dockyard.messaging.delivery_queue import DeliveryQueue, FailedDelivery, park_abandoned
 from dockyard.runtime import reported_lags
 from dockyard.telemetry.tracing import current_traceparent, parse_trace_id, restore_context, use_context
+from dockyard_cli.check.compatibility import find_changes
+from dockyard_cli.check.contracts import FORMAT, SystemContracts
+from dockyard_cli.check.declarations import describe_contracts
 from tests.integration.messaging.conftest import ServiceFactory
 from tests.running_service import RunningService, rows, run_service
 from tests.waiting import until
@@ -142,8 +145,14 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
     monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", 8)
     monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
     monkeypatch.setattr(external_subscriber, "BACKOFF_SECONDS_MAX", 0.01)
-    unavailable = httpx.HTTPStatusError("", request=httpx.Request("POST", "/"), response=httpx.Response(502))
-    system.errors = {"a": UnavailableError("down"), "b": ConnectionRefusedError(), "c": unavailable}
+    unavailable = httpx.HTTPStatusError(
+        "a secret URL", request=httpx.Request("POST", "/"), response=httpx.Response(502)
+    )
+    system.errors = {
+        "a": UnavailableError("down"),
+        "b": ExceptionGroup("", [ConnectionRefusedError()]),
+        "c": unavailable,
+    }
     handled = []
 
     async def deliver(delivery: Delivery, event: Noted) -> None:
@@ -163,11 +172,12 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
 
     async with system.run(service) as running:
         await publish(running, a=[1, 2, 3], b=[1], c=[1], hangs=[1])
-        await system.wait_for_attempts(7, "a", "b", "c", "hangs")
+        await system.wait_for_attempts(3, "a", "b", "c", "hangs")
+        assert await system.rows("SELECT DISTINCT parked, failures FROM deferred_messages") == [(False, 0)]
         await until(lambda: system.rows("SELECT FROM outbox HAVING count(*) = 0"))
         await until(shows_lag)
         assert len(handled) == 6
-        assert await system.rows("SELECT DISTINCT parked, failures FROM deferred_messages") == [(False, 0)]
+        assert await system.rows("SELECT FROM deferred_messages WHERE error LIKE '%secret%'") == []
         system.errors.clear()
         await system.wait_for(a=[1, 2, 3], b=[1], c=[1], hangs=[1])
 
@@ -242,7 +252,7 @@ async def stopped_in_a_call(system: System) -> AsyncIterator[RunningService]:
         yield idle
 
 
-async def test_a_key_waits_for_the_lease_of_a_stopped_replica_whose_late_results_are_ignored(system: System) -> None:
+async def test_a_new_lease_fences_the_former_owner(system: System) -> None:
     async with stopped_in_a_call(system) as idle:
         queue = DeliveryQueue(idle.context.database, GROUP)
         assert (await queue.scan("", 10)).due_ids == []
@@ -261,7 +271,9 @@ async def test_a_key_waits_for_the_lease_of_a_stopped_replica_whose_late_results
     assert system.attempts[0].id == system.attempts[1].id != system.attempts[2].id
 
 
-async def test_the_messages_of_a_removed_subscriber_become_dead_letters_after_the_rollout(system: System) -> None:
+async def test_the_messages_of_a_removed_subscriber_become_dead_letters_after_the_rollout(
+    system: System, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with stopped_in_a_call(system) as idle:
         database = idle.context.database
         await system.rows("UPDATE deferred_messages SET deferred_at = now() - interval '1 hour'")
@@ -269,8 +281,21 @@ async def test_the_messages_of_a_removed_subscriber_become_dead_letters_after_th
         await system.rows("UPDATE deferred_messages SET leased_until = deferred_at")
         assert await park_abandoned(database, [GROUP]) == 0
         assert await system.rows("SELECT parked FROM deferred_messages") == [(False,), (False,)]
-        assert await park_abandoned(database, []) == 2
-        assert await system.rows("SELECT parked FROM deferred_messages") == [(True,), (True,)]
+    monkeypatch.setattr(external_subscriber, "ABANDONED_CHECK_INTERVAL_SECONDS", 0.01)
+    async with system.run(Service("notes")):
+        await until(lambda: system.rows("SELECT FROM deferred_messages HAVING bool_and(parked)"))
+
+
+def test_a_renamed_subscriber_is_an_incompatible_change() -> None:
+    async def deliver(delivery: Delivery, event: Noted) -> None: ...
+
+    def describe(name: str) -> SystemContracts:
+        service: Service[Any] = Service("notes")
+        service.subscribe_external(NOTES, Noted, name=name)(deliver)
+        return SystemContracts(FORMAT, {"notes": describe_contracts(service, [], ["notes"])}, {})
+
+    changes = find_changes(describe("export"), describe("renamed"))
+    assert [change.subject for change in changes if change.remedy] == [f"notes: external subscriber {GROUP}"]
 
 
 def test_mistakes_in_a_declaration_are_refused() -> None:
