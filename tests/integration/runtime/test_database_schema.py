@@ -195,7 +195,7 @@ async def test_two_services_in_one_database_do_not_hold_each_other_back(make_dat
         await asyncio.gather(club.fire_first_timer(), bar.fire_first_timer())
         assert await rows(url, "TABLE durable_timers UNION ALL TABLE bar.durable_timers") == []
 
-        async with running.locking("INSERT INTO events SELECT * FROM events"):
+        async with running.locking("INSERT INTO events (version) SELECT 1 WHERE false"):
             async with bar.service.transaction() as tx:
                 tx.add(member := Member("ada"))
                 member.record(invitation())
