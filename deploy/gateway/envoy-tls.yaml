@@ -79,6 +79,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -145,6 +151,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -211,6 +223,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -277,6 +295,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -343,6 +367,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -409,6 +439,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]

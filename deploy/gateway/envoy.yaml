@@ -79,6 +79,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -176,6 +182,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -273,6 +285,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -370,6 +388,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -467,6 +491,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
@@ -564,6 +594,12 @@ static_resources:
                           - name: envoy.retry_host_predicates.previous_hosts
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                 request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
                   # 503 would tell the client that the request had no effect, but the replica may have received it.
                   mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]

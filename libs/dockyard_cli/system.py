@@ -59,7 +59,7 @@ class ServiceDeployOptions(msgspec.Struct, frozen=True):
 
     memory_mib: Annotated[int, msgspec.Meta(ge=64)] = 256
     cpu_millicores: Annotated[int, msgspec.Meta(ge=1)] = 250
-    max_body_kib: Annotated[int, msgspec.Meta(ge=1, le=65_536)] = 256
+    max_body_kib: Annotated[int, msgspec.Meta(ge=1, le=65_536)] = 1024
     simulates: Annotated[str, msgspec.Meta(pattern=r"^(https?://\S+)?$")] = ""
     compose_environment: dict[str, str] = {}
 

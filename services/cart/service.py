@@ -7,6 +7,7 @@ from pydantic import Field
 
 from cart.models import Base
 from dockyard import Service, ServiceSettings
+from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 
 class CartSettings(ServiceSettings):
@@ -47,4 +48,6 @@ service = Service(
     metadata=Base.metadata,
     migrations=Path(__file__).parent / "migrations",
     description="Shopping carts that several devices edit, also offline.",
+    app_options=APP_OPTIONS,
+    json_limits=JSON_LIMITS,
 )

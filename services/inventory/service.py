@@ -4,6 +4,7 @@ from pathlib import Path
 
 from dockyard import Service, ServiceSettings
 from inventory.models import Base
+from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 service = Service(
     "inventory",
@@ -11,4 +12,6 @@ service = Service(
     metadata=Base.metadata,
     migrations=Path(__file__).parent / "migrations",
     description="Products, their prices and their stock.",
+    app_options=APP_OPTIONS,
+    json_limits=JSON_LIMITS,
 )

@@ -8,6 +8,7 @@ from dockyard import Service, ServiceSettings
 from dockyard.runtime import KEY_PATTERN
 from order.domain import QUANTITY_MAX, Order
 from order.models import Base
+from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 CHOREOGRAPHY_DEADLINE_SECONDS = 30.0
 
@@ -108,5 +109,7 @@ service = Service(
     metadata=Base.metadata,
     migrations=Path(__file__).parent / "migrations",
     description="Place, track and cancel orders.",
+    app_options=APP_OPTIONS,
+    json_limits=JSON_LIMITS,
 )
 orders = service.repository(Order)

@@ -11,6 +11,7 @@ from dockyard.runtime import KEY_PATTERN, EnvelopeDecryptor, EnvelopeEncryptor
 from payment.models import Base
 from payment.provider import BREAKER_CONFIG, PaymentProvider
 from shop.fields import WEBHOOK_SECRET_PATTERN
+from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
@@ -57,6 +58,8 @@ service = Service(
     metadata=Base.metadata,
     migrations=MIGRATIONS,
     description="Accounts, payments and their ledger.",
+    app_options=APP_OPTIONS,
+    json_limits=JSON_LIMITS,
 )
 
 

@@ -7,6 +7,7 @@ from pydantic import Field
 from dockyard import Service, ServiceSettings
 from psp.models import Base
 from shop.fields import WEBHOOK_SECRET_PATTERN
+from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
@@ -42,4 +43,6 @@ service = Service(
     metadata=Base.metadata,
     migrations=MIGRATIONS,
     description="A simulated payment provider that fails on demand.",
+    app_options=APP_OPTIONS,
+    json_limits=JSON_LIMITS,
 )

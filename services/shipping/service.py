@@ -6,6 +6,7 @@ from pydantic import Field
 
 from dockyard import Service, ServiceSettings
 from shipping.models import Base
+from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
@@ -22,4 +23,6 @@ service = Service(
     metadata=Base.metadata,
     migrations=MIGRATIONS,
     description="Carriers, capacity and shipments.",
+    app_options=APP_OPTIONS,
+    json_limits=JSON_LIMITS,
 )

@@ -18,7 +18,7 @@ async def list_hotels(page_token: PageToken = "", page_size: int = 0) -> HotelPa
 document_error("no-rooms", "The hotel has no free room on these dates.", RejectedError)
 ```
 
-Routes on `service.app` parse JSON strictly. To get the same on a router, use `APIRouter(route_class=StrictJsonRoute)`.
+Every route rejects ambiguous JSON, and has `JsonLimits`. See docs/how-to/use-fastapi.md for all limits and differences.
 Access rules are in `dockyard.auth`, and rate limits and the HTTP client in `dockyard.resilience`.
 """
 

@@ -1,6 +1,7 @@
 from .app import IdempotencyKey as IdempotencyKey
 from .app import idempotency_key as idempotency_key
 from .app import parse_prefer_wait as parse_prefer_wait
+from .json_bodies import JsonLimits as JsonLimits
 from .json_bodies import PageToken as PageToken
 from .json_bodies import RequestBody as RequestBody
 from .json_bodies import ResponseBody as ResponseBody

@@ -27,11 +27,12 @@ class AllowedHostsMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Pass a request on if its host is allowed."""
         handler = self._app
-        if scope["type"] == "http" and not self._is_allowed(scope):
+        if scope["type"] != "lifespan" and not self._is_allowed(scope):
             metrics.HTTP_REQUESTS.labels("_OTHER", "unmatched", 400).inc()
             handler = problem_response(400, "host-not-allowed", "the Host header is not in ALLOWED_HOSTS", scope)
         await handler(scope, receive, send)
 
     def _is_allowed(self, scope: Scope) -> bool:
         host = Headers(scope=scope).get("host", "")
-        return route_path(scope) in PROBE_PATHS or self._pattern.fullmatch(host) is not None
+        is_probe = scope["type"] == "http" and route_path(scope) in PROBE_PATHS
+        return is_probe or self._pattern.fullmatch(host) is not None

@@ -1,30 +1,40 @@
 """The FastAPI application that every service shares: tracing, metrics, problem details and idempotency keys."""
 
 import hashlib
+import inspect
 import os
 import re
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import lru_cache
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 from anyio import BrokenResourceError
 from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response, Security
+from fastapi.concurrency import run_in_threadpool
 from fastapi.exceptions import RequestValidationError
-from fastapi.routing import iter_route_contexts
+from fastapi.middleware.cors import CORSMiddleware
+from fastapi.routing import APIRoute, iter_route_contexts
+from fastapi.utils import generate_unique_id
 from opentelemetry import trace
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
-from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard import validation
 from dockyard.auth.declarations import iter_endpoints
-from dockyard.auth.routes import APP_KEY, anonymous, record_callers_of_overrides
-from dockyard.errors import DockyardError, UnavailableError
-from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router
-from dockyard.http.limits import MAX_BODY_BYTES
+from dockyard.auth.routes import APP_KEY, anonymous, get_service_app, record_callers_of_overrides
+from dockyard.errors import DockyardError, StartupError, UnavailableError
+from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
+from dockyard.http.json_bodies import JsonLimitsMiddleware
+from dockyard.http.limits import MAX_BODY_BYTES, SMALL_BODY_BYTES
 from dockyard.http.matched_route import get_matched_route, route_path
-from dockyard.http.normalisation import PROBE_PATHS, RequestNormalisationMiddleware, starts_event_stream
+from dockyard.http.normalisation import (
+    PROBE_PATHS,
+    BackgroundContextMiddleware,
+    RequestNormalisationMiddleware,
+    starts_event_stream,
+)
 from dockyard.http.openapi import complete_openapi
 from dockyard.http.problem_details import (
     HTTP_METHODS,
@@ -75,8 +85,8 @@ def create_app(
     description: str,
     router: APIRouter,
     readiness_checks: Sequence[ReadinessCheck] = (),
-    *,
-    lifespan: Lifespan[FastAPI] | None = None,
+    /,
+    **options: Any,
 ) -> FastAPI:
     """Create a service's public FastAPI application, with problem details, metrics, health checks and `/docs`.
 
@@ -85,10 +95,12 @@ def create_app(
         description: One sentence for the OpenAPI document.
         router: The service's routes.
         readiness_checks: Checks that `/readyz` awaits. Each raises if the service cannot handle requests.
-        lifespan: A FastAPI lifespan for the service's startup and shutdown.
+        **options: Arguments of `FastAPI`. Its `dependencies` apply only to routes that are added later.
     """
-    routers = [router, _health_router(readiness_checks), APIRouter(lifespan=lifespan)]
-    return _build_app(service, description, LINKS, routers, Priority.NORMAL)
+    dependencies = options.pop("dependencies", ())
+    app = _build_app(service, description, LINKS, [router, _health_router(readiness_checks)], Priority.NORMAL, options)
+    app.router.dependencies.extend(dependencies)
+    return app
 
 
 def create_admin_app(
@@ -101,48 +113,77 @@ def create_admin_app(
     """
     links = {**LINKS, "metrics": ("/metrics", "Prometheus metrics")}
     description = f"The admin API of the {service} service, for operators."
-    return _build_app(
-        service, description, links, [*routers, _health_router(readiness_checks), _metrics_router()], Priority.CRITICAL
-    )
+    routers = [*routers, _health_router(readiness_checks), _metrics_router()]
+    options = {"max_body_size": SMALL_BODY_BYTES, "redirect_slashes": False}
+    return _build_app(service, description, links, routers, Priority.CRITICAL, options)
 
 
 def _build_app(
-    service: str, description: str, links: IndexPageLinks, routers: Iterable[APIRouter], priority: Priority
+    service: str,
+    description: str,
+    links: IndexPageLinks,
+    routers: Iterable[APIRouter],
+    priority: Priority,
+    options: Mapping[str, Any],
 ) -> FastAPI:
-    app = _ServiceApp(
-        title=f"Dockyard {service}",
-        description=description,
-        version="1",
-        max_body_size=MAX_BODY_BYTES,
+    defaults: dict[str, Any] = {
+        "title": f"Dockyard {service}",
+        "description": description,
+        "version": "1",
+        "max_body_size": MAX_BODY_BYTES,
         # FastAPI's own pages load scripts from a CDN. `docs_router` serves them from this process.
-        docs_url=None,
-        redoc_url=None,
-        # A redirect would trust the request's Host header.
-        redirect_slashes=False,
+        "docs_url": None,
+        "redoc_url": None,
         # FastAPI creates the server span. Metrics go to Prometheus, and logs to standard error.
-        telemetry={"operation_spans": False, "metrics": False, "logs": False, "exclude": _is_probe},
+        "telemetry": {"operation_spans": False, "metrics": False, "logs": False, "exclude": _is_probe},
         # Generated clients use the operation id as the function name.
-        generate_unique_id_function=lambda route: route.name,
-    )
-    app.state.early_rejection = None
+        "generate_unique_id_function": _create_operation_namer(),
+    }
+    app = _ServiceApp(**defaults | dict(options))
+    app.state.early_rejection, app.state.priority = None, priority
     for router in routers:
         app.include_router(router)
-    app.include_router(docs_router(service, description, links))
+    if app.openapi_url == "/openapi.json" and "docs_url" not in options:
+        app.include_router(docs_router(service))
+    # These pages serve only the paths that the application's own routes leave free.
+    app.router.default = pages_router(service, description, links)
     app.add_exception_handler(DockyardError, on_dockyard_error)
     app.add_exception_handler(RequestValidationError, on_validation_error)
     app.add_exception_handler(HTTPException, on_http_exception)
+    app.add_middleware(JsonLimitsMiddleware)
+    app.add_middleware(BackgroundContextMiddleware)
     app.add_middleware(RequestNormalisationMiddleware)
-    app.add_middleware(_ContextAndMetricsMiddleware, priority=priority)
     init_request_metrics(app)
     return app
 
 
-def prepare_mounted_apps(*apps: FastAPI) -> None:
-    """Let the FastAPI applications that are mounted in `apps` respond to a `DockyardError`, such as a missing token."""
-    for app in apps:
-        for endpoint in iter_endpoints(app):
-            if isinstance(endpoint.mounted_app, FastAPI):
-                endpoint.mounted_app.exception_handlers.setdefault(DockyardError, on_dockyard_error)
+def _create_operation_namer() -> Callable[[APIRoute], str]:
+    """Return a function that names an operation after its function, or in FastAPI's long form if that name is taken."""
+    owners: dict[str, str] = {}
+
+    def name_operation(route: APIRoute) -> str:
+        long_name = generate_unique_id(route)
+        return route.name if owners.setdefault(route.name, long_name) == long_name else long_name
+
+    return name_operation
+
+
+def prepare_apps(*apps: FastAPI) -> None:
+    """Let the FastAPI applications that are mounted in `apps` respond to a `DockyardError`, such as a missing token.
+
+    Raises:
+        StartupError: If one of the applications lets every site use its visitors' cookies.
+    """
+    mounted = [endpoint.mounted_app for app in apps for endpoint in iter_endpoints(app)]
+    for app in [*apps, *(item for item in mounted if isinstance(item, FastAPI))]:
+        app.exception_handlers.setdefault(DockyardError, on_dockyard_error)
+        for cls, arguments, options in app.user_middleware:
+            cors = cls(app, *arguments, **options) if cls is CORSMiddleware else None
+            if cors and cors.allow_credentials and cors.is_allowed_origin("https://any.invalid"):
+                raise StartupError(
+                    "CORSMiddleware allows credentials from every origin, so any site could act as its visitors:"
+                    " list the origins in `allow_origins`, or remove `allow_credentials`"
+                )
 
 
 class _ServiceApp(FastAPI):
@@ -150,6 +191,11 @@ class _ServiceApp(FastAPI):
 
     `state.early_rejection` is None, or a function that takes a request's scope and returns a response or None.
     """
+
+    def build_middleware_stack(self) -> ASGIApp:
+        """Put the request context outside the application's own middleware, which then sees the errors of routes."""
+        self.add_middleware(_ContextAndMetricsMiddleware, priority=self.state.priority)
+        return super().build_middleware_stack()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         scope[APP_KEY] = self
@@ -212,13 +258,17 @@ class _ContextAndMetricsMiddleware:
         self._priority = priority
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http":
+        if scope["type"] == "lifespan":
             await self._app(scope, receive, send)
             return
         started_at = _monotonic()
         # FastAPI puts the URL into the span. A query can have a token or a code, even if no route reads it.
         hidden = ("url.path", "url.query") if scope.get("query_string") else ("url.path",)
         trace.get_current_span().set_attributes(dict.fromkeys(hidden, "REDACTED"))
+        if scope["type"] == "websocket":
+            with use_request_context(BACKGROUND_CONTEXT):
+                await self._app(scope, receive, send)
+            return
         request = _build_request_context(scope, self._priority, started_at)
         with use_context(new_unsampled_context()) if _is_probe(scope) else nullcontext(), use_request_context(request):
             status, responded_at = await self._serve(scope, receive, send)
@@ -252,13 +302,22 @@ class _ContextAndMetricsMiddleware:
                     raise
         except ClientDisconnect:
             status = CLIENT_CLOSED_REQUEST
-        except Exception:  # The outermost handler: the error is logged and never shown to the client.
+        except Exception as error:  # The outermost handler: the error is logged and never shown to the client.
             if status:
                 raise  # The response has started, so the server logs the error and closes the connection.
             log.exception("HTTP request failed", extra={"method": scope["method"], "path": _loggable_path(scope)})
-            response = problem_response(500, "internal", "the error is logged under this trace id", scope)
+            response = await _respond_to_unhandled(Request(scope), error)
             await response(scope, receive, send_and_record_status)
         return status, stream_started_at or _monotonic()
+
+
+async def _respond_to_unhandled(request: Request, error: Exception) -> Response:
+    """Return the response of the application's own handler for `Exception` or 500, or else problem details."""
+    handlers = get_service_app(request).exception_handlers
+    if handler := handlers.get(Exception) or handlers.get(500):
+        response: Any = await run_in_threadpool(handler, request, error)
+        return cast(Response, await response if inspect.isawaitable(response) else response)
+    return problem_response(500, "internal", "the error is logged under this trace id", request.scope)
 
 
 def _build_request_context(scope: Scope, priority: Priority, now: float) -> RequestContext:

@@ -8,7 +8,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, cast
+from typing import Any, Protocol, cast
 
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.memory_budget import (
@@ -33,6 +33,15 @@ EVICTED_SHARE = 1 / 8
 _monotonic = SystemClock().monotonic
 
 
+class WaitingConnection(Protocol):
+    """An HTTP or WebSocket connection, as `HttpConnectionLimiter` sees it."""
+
+    waiting_since: float
+
+    def abort(self) -> None:
+        """Close the connection and discard its buffers."""
+
+
 class HttpConnectionLimiter:
     """The budget of the connections that are idle, have an unfinished request, or have an unread response.
 
@@ -49,10 +58,10 @@ class HttpConnectionLimiter:
         self._memory_bytes = memory_bytes
         self.connection_bytes_max = int(memory_bytes * CONNECTION_SHARE_MAX)
         self.garbage = GarbageLimiter(self.connection_bytes_max)
-        self._waiting: dict[MeteredConnection, int] = {}
+        self._waiting: dict[WaitingConnection, int] = {}
         self._waiting_bytes = 0
         # A closed connection keeps its memory until the next iteration of the event loop.
-        self._closing: dict[MeteredConnection, int] = {}
+        self._closing: dict[WaitingConnection, int] = {}
 
     def create_protocol(self, *, app_state: dict[str, Any], **arguments: Any) -> asyncio.Protocol:
         """Create the protocol of a new connection. uvicorn calls this in place of its protocol class."""
@@ -64,7 +73,7 @@ class HttpConnectionLimiter:
         """Return whether data arrives faster than closed connections free their memory."""
         return sum(self._closing.values()) > self.connection_bytes_max
 
-    def update(self, connection: "MeteredConnection", size: int) -> None:
+    def update(self, connection: WaitingConnection, size: int) -> None:
         """Record what a connection holds while it waits, or 0 if it does not wait. This may close any connection."""
         if connection in self._closing:
             return
@@ -75,7 +84,7 @@ class HttpConnectionLimiter:
         if self._waiting_bytes > self._memory_bytes:
             self._evict()
 
-    def remove(self, connection: "MeteredConnection") -> None:
+    def remove(self, connection: WaitingConnection) -> None:
         """Forget a connection that has closed."""
         self._closing.pop(connection, None)
         self.update(connection, 0)
@@ -130,6 +139,10 @@ class MeteredConnection(asyncio.Protocol):
         connection is closed.
         """
         self._reserve, self.waiting_since = reserve, _monotonic()
+
+    def limit_received_bytes(self, size: int) -> None:
+        """Record that the application has passed on all but `size` bytes of the request, for example to a file."""
+        self._received_bytes = min(self._received_bytes, size)
 
     def finish_reading(self) -> None:
         """Record that the whole request has been read, so that any further data belongs to the next one."""
@@ -198,6 +211,11 @@ class MeteredConnection(asyncio.Protocol):
         self._limiter.remove(self)
         self._uvicorn.connection_lost(exc)
         # The two protocols refer to each other, which would keep the buffers until the next garbage collection.
+        self._protocol = None
+
+    def hand_over(self) -> None:
+        """Stop counting the connection, because it has become a WebSocket, which has another protocol."""
+        self._limiter.remove(self)
         self._protocol = None
 
     @property

@@ -60,33 +60,37 @@ AcceptHeader = Annotated[str, Header()]
 RootPath = Annotated[str, Depends(_root_path)]
 
 
-def docs_router(service: str, description: str, links: IndexPageLinks) -> APIRouter:
-    """Create the routes for a service's index page, Swagger UI and error code pages.
-
-    The routes are left out of the OpenAPI document. The index and the error code pages also have a JSON form.
-    """
+def docs_router(service: str) -> APIRouter:
+    """Create the routes for Swagger UI, which are left out of the OpenAPI document."""
     routes = APIRouter(include_in_schema=False, dependencies=[Security(anonymous)])
-    about = {"service": service, "description": description, "version": version("dockyard")}
-
-    @routes.get("/")
-    async def show_index(root: RootPath, accept: AcceptHeader = "") -> Response:
-        if prefers_json(accept):
-            return _json_response({**about, "links": {name: root + path for name, (path, _) in links.items()}})
-        return _page_response(root, f"Dockyard {service}", _render_index(root, about, links))
 
     @routes.get("/docs")
     async def show_docs(root: RootPath) -> Response:
         return _html_response(root, f"Dockyard {service}: API", "swagger-ui.css", _DOCS_TEMPLATE.format(root=root))
 
-    @routes.get("/docs/{name}")
-    async def show_asset(name: str) -> Response:
-        if name not in _ASSETS:
-            raise NotFoundError("there is no documentation asset with this name")
+    async def show_asset(request: Request) -> Response:
+        name = request.scope["route"].path.rpartition("/")[2]
         folder, media_type = _ASSETS[name]
         headers = {**SECURITY_HEADERS, "Cache-Control": f"max-age={ASSET_MAX_AGE_SECONDS}"}
         return FileResponse(folder / name, media_type=media_type, headers=headers)
 
-    @routes.get("/problems")
+    for name in _ASSETS:
+        routes.add_api_route(f"/docs/{name}", show_asset)
+    return routes
+
+
+def pages_router(service: str, description: str, links: IndexPageLinks) -> APIRouter:
+    """Create the routes for a service's index page and error code pages, which also have a JSON form."""
+    routes = APIRouter(redirect_slashes=False)
+    about = {"service": service, "description": description, "version": version("dockyard")}
+
+    @routes.api_route("/", methods=["GET", "HEAD"])
+    async def show_index(root: RootPath, accept: AcceptHeader = "") -> Response:
+        if prefers_json(accept):
+            return _json_response({**about, "links": {name: root + path for name, (path, _) in links.items()}})
+        return _page_response(root, f"Dockyard {service}", _render_index(root, about, links))
+
+    @routes.api_route("/problems", methods=["GET", "HEAD"])
     async def list_problems(root: RootPath, accept: AcceptHeader = "") -> Response:
         if prefers_json(accept):
             return _json_response(
@@ -94,7 +98,7 @@ def docs_router(service: str, description: str, links: IndexPageLinks) -> APIRou
             )
         return _page_response(root, "Problems", _render_table(root, PROBLEM_TYPES))
 
-    @routes.get("/problems/{code}")
+    @routes.api_route("/problems/{code}", methods=["GET", "HEAD"])
     async def show_problem(code: str, root: RootPath, accept: AcceptHeader = "") -> Response:
         problem = PROBLEM_TYPES.get(code, UNDOCUMENTED_PROBLEM)
         if not KEYWORD.is_valid(code):

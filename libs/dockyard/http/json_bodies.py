@@ -1,21 +1,25 @@
-"""Base classes for request and response bodies, and a route class that parses JSON strictly."""
+"""Base classes for request and response bodies, and the limits and strict parsing of JSON bodies."""
 
 import json
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Annotated, Any, Self
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from types import UnionType
+from typing import Annotated, Any, Self, Union, get_args, get_origin
 
 from fastapi import HTTPException, Request, Response
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict
+from starlette.datastructures import Headers
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from dockyard.auth.routes import get_service_app
 from dockyard.errors import InvalidRequestError
+from dockyard.http.matched_route import get_matched_route
 from dockyard.validation import PAGE_TOKEN
 
-# More fields than any request has. The limit exists because each unknown field costs a validation error.
-JSON_KEYS_MAX = 32
-# A request with 1,000 items that each contain an object has 2,001 objects.
-JSON_OBJECTS_MAX = 2_500
-
+# A body with this many objects is cheap to validate, whatever its models.
+FEW_OBJECTS = 100
 # A float cannot represent every integer beyond this value (RFC 8259 §6).
 EXACT_INTEGER_LIMIT = 2**53
 
@@ -43,39 +47,91 @@ PageToken = Annotated[str, PAGE_TOKEN.optional]
 """The type of a `page_token` query parameter. An empty token requests the first page."""
 
 
-def parse_json(body: bytes) -> Any:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JsonLimits:
+    """Limits on the shape of a JSON request body. A body that exceeds one gets 400 before it is validated.
+
+    They bound the cost of validation, which creates an error for each invalid value and each missing field. Pass them
+    to `Service` as `json_limits`, or to a route or a router as `dependencies=[Depends(JsonLimits(...))]`. The innermost
+    instance applies. The size in bytes is limited by FastAPI's `max_body_size`.
+
+    Attributes:
+        max_keys: The keys of one object. Defaults to 10,000.
+        max_objects: The objects in the body. Defaults to 10,000. If the body has a list of models, it is also limited
+            to `max_items` divided by their required fields.
+        max_items: The items of all arrays and the keys of all objects together. Defaults to 50,000.
+        max_depth: The levels of nested arrays and objects. Defaults to 64.
+    """
+
+    max_keys: int = 10_000
+    max_objects: int = 10_000
+    max_items: int = 50_000
+    max_depth: int = 64
+
+    async def __call__(self) -> None:
+        """Do nothing. FastAPI parses a body before it runs dependencies, so the limits are read from the route."""
+
+
+DEFAULT_JSON_LIMITS = JsonLimits()
+
+
+def parse_json(body: bytes, limits: JsonLimits = DEFAULT_JSON_LIMITS) -> Any:
     """Parse a UTF-8 JSON request body strictly.
 
     Raises:
         InvalidRequestError: If the body is malformed, too complex, or ambiguous under RFC 8259.
     """
     try:
-        return json.loads(
-            body.decode(),
-            object_pairs_hook=_StrictJsonObjectHook().add,
-            parse_constant=_reject_constant,
-            parse_float=_parse_number,
-        )
-    except RecursionError:
-        raise InvalidRequestError("the JSON body is nested too deeply", code=MALFORMED_BODY) from None
+        return _parse_within_limits(body.decode(), limits)
     except ValueError as error:
         raise InvalidRequestError(f"the body is not valid UTF-8 JSON: {error}", code=MALFORMED_BODY) from None
+
+
+def _parse_within_limits(text: str | bytes, limits: JsonLimits) -> Any:
+    hook = _StrictJsonObjectHook(limits)
+    try:
+        value = json.loads(text, object_pairs_hook=hook.add, parse_constant=_reject_constant, parse_float=_parse_number)
+    except RecursionError:
+        raise InvalidRequestError("the JSON body is nested too deeply", code=MALFORMED_BODY) from None
+    # Most bodies have too few characters and brackets to exceed either limit.
+    if isinstance(text, bytes) or len(text) > limits.max_items or text.count("[") + text.count("{") > limits.max_depth:
+        _check_items_and_depth(value, limits)
+    return value
+
+
+def _check_items_and_depth(value: Any, limits: JsonLimits) -> None:
+    level, count = [value], 0
+    for _ in range(limits.max_depth + 1):
+        containers = [item for item in level if isinstance(item, dict | list)]
+        if not containers:
+            return
+        count += sum(map(len, containers))
+        if count > limits.max_items:
+            raise _exceeded(f"the body must have at most {limits.max_items} values", "max_items")
+        level = [item for parent in containers for item in (parent.values() if isinstance(parent, dict) else parent)]
+    raise _exceeded(f"the body must be nested at most {limits.max_depth} levels deep", "max_depth")
+
+
+def _exceeded(rule: str, limit: str) -> InvalidRequestError:
+    return InvalidRequestError(f"{rule} (see {limit} in the route's JsonLimits)", code=MALFORMED_BODY)
 
 
 class _StrictJsonObjectHook:
     """A JSON parser hook that rejects duplicate keys and limits the number and size of objects in one body."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: JsonLimits) -> None:
+        self._limits = limits
         self._count = 0
 
     def add(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         self._count += 1
-        if self._count > JSON_OBJECTS_MAX:
-            raise InvalidRequestError(f"the body must have at most {JSON_OBJECTS_MAX} objects", code=MALFORMED_BODY)
-        if len(pairs) > JSON_KEYS_MAX:
-            raise InvalidRequestError(
-                f"a JSON object must have at most {JSON_KEYS_MAX} fields, not {len(pairs)}", code=MALFORMED_BODY
+        if self._count > self._limits.max_objects:
+            raise _exceeded(
+                f"the body must have at most {self._limits.max_objects} objects", "max_objects and max_items"
             )
+        if len(pairs) > self._limits.max_keys:
+            rule = f"a JSON object must have at most {self._limits.max_keys} fields, not {len(pairs)}"
+            raise _exceeded(rule, "max_keys")
         fields = dict(pairs)
         if len(fields) < len(pairs):
             raise InvalidRequestError("a JSON object has the same field twice", code=MALFORMED_BODY)
@@ -95,19 +151,89 @@ def _reject_constant(name: str) -> Any:
     raise InvalidRequestError(f"{name} is not valid JSON", code=MALFORMED_BODY)
 
 
+def _find_limits(scope: Scope, body: bytes) -> JsonLimits:
+    route = get_matched_route(scope)
+    limits: JsonLimits = getattr(get_service_app(Request(scope)).state, "json_limits", DEFAULT_JSON_LIMITS)
+    for dependency in route.dependencies:
+        if isinstance(dependency.dependency, JsonLimits):
+            limits = dependency.dependency
+    if route.body_field is None or body.count(b"{") <= FEW_OBJECTS:
+        return limits
+    # An empty object is one value, but costs a validation error for each required field.
+    max_objects = limits.max_items // _count_required_fields(route.body_field.field_info.annotation)
+    return replace(limits, max_objects=min(limits.max_objects, max(max_objects, FEW_OBJECTS)))
+
+
+def _count_required_fields(body_type: Any) -> int:
+    """Return the most required fields of any Pydantic model that a list or dictionary in a body can repeat, or 1."""
+    pending, seen, most = [(body_type, False)], set(), 1
+    while pending:
+        item, is_repeated = pending.pop()
+        if not (isinstance(item, type) and issubclass(item, BaseModel)):
+            is_repeated |= get_origin(item) not in (Annotated, Union, UnionType)
+            pending += [(argument, is_repeated) for argument in get_args(item)]
+        elif (item, is_repeated) not in seen:
+            seen.add((item, is_repeated))
+            fields = item.model_fields.values()
+            pending += [(field.annotation, is_repeated) for field in fields]
+            most = max(most, sum(field.is_required() for field in fields) if is_repeated else 0)
+    return most
+
+
+def may_be_json(scope: Scope) -> bool:
+    """Return whether FastAPI may parse a request's body as JSON."""
+    return "json" in (Headers(scope=scope).get("content-type") or "json").lower().partition(";")[0]
+
+
+class JsonLimitsMiddleware:
+    """ASGI middleware that checks the JSON body of each route that is not a `StrictJsonRoute`."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request, and check its body when the route has read the last part."""
+        parts: list[bytes] = []
+
+        async def receive_and_check() -> Message:
+            message, route = await receive(), scope.get("route")
+            is_unchecked = getattr(route, "body_field", None) and not isinstance(route, StrictJsonRoute)
+            if is_unchecked and message["type"] == "http.request" and may_be_json(scope):
+                parts.append(message.get("body", b""))
+                if not message.get("more_body"):
+                    _check_body(scope, b"".join(parts))
+                    parts.clear()
+            return message
+
+        await self._app(scope, receive_and_check, send)
+
+
+def _check_body(scope: Scope, body: bytes) -> None:
+    try:
+        # The route reports a body that is not JSON, unless it can decode it, for example with gzip.
+        with suppress(ValueError):
+            _parse_within_limits(body, _find_limits(scope, body))
+    except InvalidRequestError as error:
+        raise HTTPException(400, error.message) from None
+
+
 class _StrictJsonRequest(Request):
     """An HTTP request whose JSON body is parsed strictly, with `parse_json`."""
 
     async def json(self) -> Any:
+        body = await self.body()
         try:
-            return parse_json(await self.body())
+            return parse_json(body, _find_limits(self.scope, body))
         except InvalidRequestError as error:
             # FastAPI replaces any other exception by a generic message.
             raise HTTPException(400, error.message) from None
 
 
 class StrictJsonRoute(APIRoute):
-    """A route class that rejects ambiguous JSON (duplicate keys, NaN) and JSON that is expensive to validate."""
+    """The route class of `service.app`, which checks a JSON body while it parses it, and reads 2.0 as an integer.
+
+    The routes of other classes have the same `JsonLimits`, and also reject duplicate keys and NaN, but parse twice.
+    """
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         """Return FastAPI's route handler, wrapped so that it parses the JSON body strictly."""

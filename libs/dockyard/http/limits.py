@@ -5,12 +5,16 @@ import math
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
+from fastapi.params import Form
+from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
+from starlette.middleware.body_limit import MAX_BODY_SIZE_SCOPE_KEY
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.errors import OverloadedError
 from dockyard.http.connection_memory import CONNECTION_KEY, MeteredConnection
+from dockyard.http.json_bodies import may_be_json
 from dockyard.http.matched_route import route_path
 from dockyard.http.normalisation import PROBE_PATHS
 from dockyard.http.problem_details import BODY_TOO_LARGE, problem_response, to_problem_response
@@ -21,7 +25,13 @@ from dockyard.telemetry import metrics
 # The request target and all headers together. A browser sends at most 8 KiB of cookies.
 MAX_HEADER_BYTES = 32 * 1024
 # The default of FastAPI's `max_body_size`, which a route can override.
-MAX_BODY_BYTES = 64 * 1024
+MAX_BODY_BYTES = MIB
+# The rest of a larger body is not read and discarded. It is also the limit of the admin API.
+SMALL_BODY_BYTES = 64 * 1024
+# A body gets one more second for each of these that has arrived, so that a large upload can finish.
+UPLOAD_BYTES_PER_SECOND_MIN = 64 * 1024
+# What an upload counts as, once it has been read. Starlette writes a larger file to disk.
+STREAMED_BODY_BYTES_MAX = MIB
 # An estimate of how much more memory a body takes once it is parsed.
 PARSED_BODY_FACTOR = 10
 # Health checks have their own budget, so that a busy replica is not taken for a dead one.
@@ -39,8 +49,8 @@ class RequestLimitsMiddleware:
 
     Args:
         app: The application to protect.
-        body_timeout_seconds: The time from the application's first read of a body to its last byte. A slower client
-            gets 408. Also the time that a client has to accept each part of a streamed response.
+        body_timeout_seconds: The time from the application's first read of a body to its last byte, plus a second
+            for each 64 KiB. A slower client gets 408. Also the time that a client has to accept each part of a stream.
         memory_bytes: The budget of the requests that the application works on. A request that does not fit gets 429.
     """
 
@@ -142,6 +152,14 @@ def _check_headers(scope: Scope) -> Response | None:
     return None
 
 
+def _is_body_streamed(scope: Scope) -> bool:
+    """Return whether a body goes to uploaded files or to a route that reads it itself, and is not parsed in memory."""
+    if (field := getattr(scope.get("route"), "body_field", None)) is None:
+        return "route" in scope and not may_be_json(scope)
+    is_multipart = (Headers(scope=scope).get("content-type") or "").startswith("multipart/")
+    return is_multipart and isinstance(field.field_info, Form)
+
+
 def _rejection(scope: Scope, status: int, code: str, detail: str) -> Response:
     """Build an HTTP error response that closes the connection, so that the rest of the request is never read."""
     return problem_response(status, code, detail, scope, headers={"Connection": "close"})
@@ -162,7 +180,7 @@ class _BodyTimeoutAndDisconnectWatcher:
         headers = dict(scope["headers"])
         body_bytes = math.inf if b"transfer-encoding" in headers else int(headers.get(b"content-length", 0))
         self._has_body = body_bytes > 0
-        self._may_have_large_body = body_bytes > MAX_BODY_BYTES
+        self._may_have_large_body = body_bytes > SMALL_BODY_BYTES
         self._body_deadline: float | None = None
         self._more_body = True
         self._response_complete = False
@@ -213,9 +231,14 @@ class _BodyTimeoutAndDisconnectWatcher:
             detail = f"the request body did not arrive within {self._body_timeout_seconds:g} seconds"
             self._rejection = _rejection(self._scope, 408, "request-timeout", detail)
             raise HTTPException(408, detail) from None
-        self._body_bytes += len(message.get("body", b""))
+        size = len(message.get("body", b""))
+        self._body_deadline += size / UPLOAD_BYTES_PER_SECOND_MIN
+        self._body_bytes += size
+        is_streamed = self._body_bytes > SMALL_BODY_BYTES and _is_body_streamed(self._scope)
+        if is_streamed:
+            self._memory.connection.limit_received_bytes(STREAMED_BODY_BYTES_MAX)
         is_last = message["type"] == "http.request" and not message.get("more_body")
-        if is_last and (rejection := self._memory.acquire(self._scope, self._body_bytes)):
+        if is_last and (rejection := self._memory.acquire(self._scope, 0 if is_streamed else self._body_bytes)):
             self._rejection = rejection
             raise HTTPException(rejection.status_code)
         return message
@@ -247,9 +270,9 @@ class _BodyTimeoutAndDisconnectWatcher:
 
     async def _start_response(self, message: Message) -> None:
         headers = message.get("headers", ())
-        if message["status"] == 413 and _PLAIN_TEXT in headers:
+        if message["status"] == 413 and _PLAIN_TEXT in headers and MAX_BODY_SIZE_SCOPE_KEY in self._scope:
             # FastAPI's body limit responds in plain text, without calling the exception handlers.
-            limit = getattr(self._scope.get("route"), "max_body_size", None) or MAX_BODY_BYTES
+            limit = self._scope[MAX_BODY_SIZE_SCOPE_KEY]
             self._rejection = _rejection(self._scope, 413, BODY_TOO_LARGE, f"the body is larger than {limit} bytes")
         if self._rejection is not None:
             await self._rejection(self._scope, self._receive, self._send)

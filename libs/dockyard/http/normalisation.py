@@ -1,9 +1,13 @@
-"""ASGI middleware for conventions that apply to every route: HEAD, repeated headers and trailing slashes."""
+"""ASGI middleware for conventions that apply to every route: HEAD, repeated headers and background tasks."""
 
+import math
+
+from fastapi.routing import iter_route_contexts
+from msgspec.structs import replace
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.http.matched_route import route_path
-from dockyard.http.problem_details import problem_response
+from dockyard.runtime.request_context import BACKGROUND_CONTEXT, current_request, set_request_context
 
 PROBE_PATHS = frozenset({"/healthz", "/readyz", "/metrics"})
 # FastAPI's `Header()` reads only the first line of a repeated header. Two different idempotency keys, once combined,
@@ -19,23 +23,18 @@ def starts_event_stream(message: Message) -> bool:
 
 
 class RequestNormalisationMiddleware:
-    """ASGI middleware that serves HEAD like GET, combines repeated headers and returns 404 for a trailing slash."""
+    """ASGI middleware that serves HEAD like GET, and combines repeated headers."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve a HEAD request as GET, combine repeated headers, and return 404 for a path that ends in a slash."""
+        """Serve a HEAD request as GET unless it has a route of its own, and combine repeated headers."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
         _combine_repeated_headers(scope)
-        path = route_path(scope)
-        if path.endswith("/") and path != "/":
-            # A `{name:path}` parameter would match it as an empty name.
-            response = problem_response(404, "no-such-path", "the path must not end in a slash", scope)
-            await response(scope, receive, send)
-        elif scope["method"] == "HEAD":
+        if scope["method"] == "HEAD" and _has_get_but_no_head(scope):
             await self._serve_as_get(scope, receive, send)
         else:
             await self._app(scope, receive, send)
@@ -58,6 +57,46 @@ class RequestNormalisationMiddleware:
             await self._app(get, receive, send_without_events)
         finally:
             scope.update(get, method="HEAD")
+
+
+class BackgroundContextMiddleware:
+    """ASGI middleware that frees what runs after a response, such as background tasks, from the request's expiry.
+
+    It is inside the application's own middleware, which may run the route in another asyncio task.
+    """
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request, and remove its deadline and its client from the context when the response has ended."""
+        has_started = False
+
+        async def send_and_detach(message: Message) -> None:
+            nonlocal has_started
+            has_started = True
+            await send(message)
+            if message["type"] == "http.response.body" and not message.get("more_body"):
+                _detach_from_client()
+
+        async def receive_and_detach() -> Message:
+            message = await receive()
+            if has_started and message["type"] == "http.disconnect":  # A streamed response ends early.
+                _detach_from_client()
+            return message
+
+        await self._app(scope, receive_and_detach, send_and_detach)
+
+
+def _detach_from_client() -> None:
+    set_request_context(replace(current_request(), deadline=math.inf, client=BACKGROUND_CONTEXT.client))
+
+
+def _has_get_but_no_head(scope: Scope) -> bool:
+    routes = iter_route_contexts(scope["app"].routes)
+    path = route_path(scope)
+    methods = {method for route in routes for method in route.methods or () if route.path_regex.match(path)}
+    return "GET" in methods and "HEAD" not in methods
 
 
 def _combine_repeated_headers(scope: Scope) -> None:

@@ -135,14 +135,15 @@ def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
                 if applies(operation)
             }
             declared = {status: response for status, response in spec["responses"].items() if status != "422"}
-            spec["responses"] = dict(sorted({**declared, **errors}.items()))
+            spec["responses"] = dict(sorted({**errors, **declared}.items()))
             _copy_examples(spec.get("parameters", ()))
             _describe_scopes(spec)
     schema = Problem.model_json_schema(ref_template=_SCHEMAS + "{model}")
     definitions = schema.pop("$defs")
     schemas = document.setdefault("components", {}).setdefault("schemas", {})
-    for name in _UNUSED_SCHEMAS:
-        schemas.pop(name, None)
+    if f"{_SCHEMAS}{_UNUSED_SCHEMAS[0]}" not in str(document):  # Callbacks and webhooks still refer to it.
+        for name in _UNUSED_SCHEMAS:
+            schemas.pop(name, None)
     schemas.update({**definitions, Problem.__name__: schema})
     _add_int64_formats(document)
     return document
@@ -159,7 +160,7 @@ def _describe_scopes(spec: dict[str, Any]) -> None:
 def _copy_examples(parameters: Iterable[dict[str, Any]]) -> None:
     """Copy each OpenAPI parameter's first example out of its schema, so that Swagger UI prefills the value."""
     for parameter in parameters:
-        if examples := parameter["schema"].get("examples"):
+        if examples := parameter.get("schema", {}).get("examples"):
             parameter["example"] = examples[0]
 
 

@@ -2,16 +2,20 @@
 
 import math
 from collections.abc import Mapping, Sequence
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
-from fastapi import Request, Response
+from fastapi import Request, Response, WebSocket
 from fastapi.exceptions import RequestValidationError
+from fastapi.requests import HTTPConnection
 from opentelemetry import trace
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.routing import Match
+from starlette.status import WS_1008_POLICY_VIOLATION, WS_1013_TRY_AGAIN_LATER
 from starlette.types import Scope
+from starlette.websockets import WebSocketState
 
 from dockyard.errors import (
     ConflictError,
@@ -79,6 +83,7 @@ _FRAMEWORK_CODES: Mapping[int, str] = {
     400: "malformed-body",
     401: "unauthenticated",
     403: "permission-denied",
+    404: "not-found",
     408: "request-timeout",
     413: BODY_TOO_LARGE,
     415: "media-type-not-supported",
@@ -144,13 +149,21 @@ def to_http_status(error: DockyardError) -> int:
     return next(HTTP_STATUSES[error_class] for error_class in type(error).__mro__ if error_class in HTTP_STATUSES)
 
 
-async def on_dockyard_error(request: Request, error: Exception) -> Response:
-    """Convert a `DockyardError` that a route raised to a problem details response. Re-raise an internal error."""
+async def on_dockyard_error(request: HTTPConnection, error: Exception) -> Any:
+    """Convert a `DockyardError` that a route raised to a problem details response. Re-raise an internal error.
+
+    An open WebSocket is closed instead, with the error's code as the reason.
+    """
     assert isinstance(error, DockyardError)
     if to_http_status(error) == 500:
         raise error  # The request middleware logs it and responds with 500, as for any other bug.
     add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
-    return to_problem_response(error, request.scope)
+    if not isinstance(request, WebSocket) or request.application_state is WebSocketState.CONNECTING:
+        return to_problem_response(error, request.scope)
+    if request.application_state is WebSocketState.CONNECTED:
+        is_temporary = isinstance(error, UnavailableError | InDoubtError)
+        await request.close(WS_1013_TRY_AGAIN_LATER if is_temporary else WS_1008_POLICY_VIOLATION, error.code)
+    return None
 
 
 def to_problem_response(error: DockyardError, scope: Scope) -> Response:
@@ -181,6 +194,8 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
     if isinstance(error.body, bytes) and any(item["loc"][0] == "body" for item in error.errors()):
         # FastAPI leaves a body unparsed if its Content-Type is not JSON.
         return problem_response(415, _FRAMEWORK_CODES[415], "send Content-Type: application/json", request.scope)
+    if any(item["type"] == "json_invalid" and isinstance(error.body, str) for item in error.errors()):
+        return problem_response(400, _FRAMEWORK_CODES[400], "the body is not valid JSON", request.scope)
     # A body that a route and its dependency both declare is validated twice.
     field_errors = list({tuple(item["loc"]): item for item in error.errors()[:FIELD_PROBLEMS_MAX]}.values())
     problems = [FieldProblem(pointer=_json_pointer(item["loc"]), detail=str(item["msg"])) for item in field_errors]
@@ -209,10 +224,10 @@ async def on_http_exception(request: Request, error: Exception) -> Response:
     match status:
         case 204 | 304:  # These cannot have a body.
             return Response(status_code=status, headers=headers)
-        case 404:
+        case 404 if "route" not in scope:
             return problem_response(404, "no-such-path", "no route matches this path", scope, headers=headers)
-        case 405:
-            allowed = ", ".join(_allowed_methods(request))
+        case 405 if "Allow" in headers:
+            allowed = ", ".join(_allowed_methods(request, headers["Allow"].split(", ")))
             if request.method == "OPTIONS":
                 return Response(status_code=204, headers={"Allow": allowed})
             detail = f"{request.method} is not allowed for this path; use one of: {allowed}"
@@ -224,7 +239,7 @@ async def on_http_exception(request: Request, error: Exception) -> Response:
             return problem_response(status, code, detail, scope, headers=headers)
 
 
-def _allowed_methods(request: Request) -> list[str]:
+def _allowed_methods(request: Request, reported: Sequence[str]) -> list[str]:
     """Return all HTTP methods that the request's path supports, for the `Allow` header (RFC 9110 §10.2.1).
 
     Starlette reports only the methods of the first matching route.
@@ -233,7 +248,8 @@ def _allowed_methods(request: Request) -> list[str]:
     routed = {
         method
         for method in HTTP_METHODS
-        if any(route.matches({**scope, "method": method})[0] is Match.FULL for route in request.app.routes)
+        if method in reported
+        or any(route.matches({**scope, "method": method})[0] is Match.FULL for route in request.app.routes)
     }
     # Every path supports OPTIONS, and every path with GET supports HEAD.
     return [

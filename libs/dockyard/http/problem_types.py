@@ -122,7 +122,7 @@ _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
     "invalid-request": ProblemType("Fields are missing, unknown or out of range.", FIX_FIELDS, FIX_REQUEST),
     "media-type-not-supported": ProblemType("The Content-Type of the body is not supported.", SEND_JSON),
     "method-not-allowed": ProblemType("The path exists but does not support this method.", USE_OTHER_METHOD),
-    "no-such-path": ProblemType("No route matches this path. Paths do not end in a slash.", CHECK_URL),
+    "no-such-path": ProblemType("No route matches this path.", CHECK_URL),
     "not-found": ProblemType("There is no resource with this id.", CHECK_URL),
     "page-token-invalid": ProblemType("The `page_token` did not come from a previous page of this list.", FIX_REQUEST),
     "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_REQUEST),

@@ -5,6 +5,7 @@ import signal
 import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal
 
 import uvicorn
@@ -16,7 +17,8 @@ from uvicorn.importer import import_from_string
 from dockyard.errors import StartupError
 from dockyard.http.allowed_hosts import AllowedHostsMiddleware
 from dockyard.http.connection_memory import HttpConnectionLimiter
-from dockyard.http.limits import MAX_HEADER_BYTES, RequestLimitsMiddleware
+from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES, RequestLimitsMiddleware
+from dockyard.http.websockets import MeteredWebSocket, WebSocketLimitsMiddleware
 from dockyard.runtime.certificates import CertificateStore
 from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 from dockyard.runtime.sockets import HTTP_BACKLOG
@@ -27,6 +29,11 @@ STARTUP_POLL_INTERVAL_SECONDS = 0.002
 # uvloop accepts one connection per file descriptor and iteration of the event loop. Iterations are slow under overload,
 # so with a single descriptor, a new connection would wait for seconds before its request is even rejected.
 ACCEPTS_PER_ITERATION = 8
+# The response headers that pages from other origins may read. Browsers ignore `*` if a request has credentials.
+EXPOSED_HEADERS = (
+    "*", "Content-Disposition", "Dockyard-Position", "ETag", "Location", "RateLimit", "RateLimit-Policy", "Retry-After",
+    "WWW-Authenticate",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,9 +47,10 @@ class HttpServerOptions:
         root_path: The path prefix that a proxy strips, such as `/api`.
         forwarded_allow_ips: Comma-separated proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are trusted.
         cors_origins: Origins that may call the API from a browser. Empty disables CORS.
+        cors_allow_credentials: Lets those origins send cookies.
         allowed_hosts: The values that the `Host` header may have, without a port. `*` is a wildcard.
         certificates: Enables mutual TLS.
-        memory_bytes: The budget of the requests in progress, and also that of the connections that wait for a client.
+        memory_bytes: The size of each budget: requests in progress, WebSockets, and connections that wait for a client.
         has_access_log: Keeps uvicorn's access log, which can only be turned off for all servers of a process.
     """
 
@@ -52,6 +60,7 @@ class HttpServerOptions:
     root_path: str = ""
     forwarded_allow_ips: str = "127.0.0.1"
     cors_origins: Sequence[str] = ()
+    cors_allow_credentials: bool = False
     allowed_hosts: Sequence[str] = ("localhost", "127.0.0.1")
     certificates: CertificateStore | None = None
     memory_bytes: int = DEFAULT_REQUEST_MEMORY_MIB * MIB
@@ -62,16 +71,23 @@ class HttpServer:
     """A uvicorn server for one application on a socket that is already bound."""
 
     def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpServerOptions) -> None:
+        message_bytes_max = getattr(app, "max_body_size", None) or MAX_BODY_BYTES
         app = AllowedHostsMiddleware(app, options.allowed_hosts)
+        app = WebSocketLimitsMiddleware(app, options.cors_origins, options.body_timeout_seconds, options.memory_bytes)
         app = RequestLimitsMiddleware(app, options.body_timeout_seconds, options.memory_bytes)
         if options.cors_origins:
             # Around the whole application, so that a browser can read error responses too.
             app = CORSMiddleware(
-                app, options.cors_origins, allow_methods=["*"], allow_headers=["*"], expose_headers=["*"]
+                app,
+                options.cors_origins,
+                allow_methods=["*"],
+                allow_headers=["*"],
+                allow_credentials=options.cors_allow_credentials,
+                expose_headers=EXPOSED_HEADERS,
             )
         self._keep_alive = _DisableKeepAliveMiddleware(app)
         self._listener = listener
-        self._server = uvicorn.Server(_build_config(self._keep_alive, options))
+        self._server = uvicorn.Server(_build_config(self._keep_alive, options, message_bytes_max))
         self._stopped = asyncio.Event()
 
     async def start(self, group: asyncio.TaskGroup) -> None:
@@ -115,15 +131,20 @@ class HttpServer:
             self._stopped.set()
 
 
-def _build_config(app: ASGIApp, options: HttpServerOptions) -> uvicorn.Config:
+def _build_config(app: ASGIApp, options: HttpServerOptions, message_bytes_max: int) -> uvicorn.Config:
     certificates = options.certificates
     protocol_class = import_from_string(HTTP_PROTOCOLS[options.parser])
-    create_protocol: Any = HttpConnectionLimiter(protocol_class, options.memory_bytes).create_protocol
+    limiter = HttpConnectionLimiter(protocol_class, options.memory_bytes)
+    create_protocol: Any = limiter.create_protocol
+    create_websocket_protocol: Any = partial(MeteredWebSocket, limiter)
     return uvicorn.Config(
         app,
         http=create_protocol,
         h11_max_incomplete_event_size=MAX_HEADER_BYTES,
-        ws="none",
+        ws=create_websocket_protocol,
+        ws_max_size=message_bytes_max,
+        # A compressed message would take more memory than its bytes show.
+        ws_per_message_deflate=False,
         lifespan="on",
         backlog=HTTP_BACKLOG,
         log_config=None,

@@ -251,8 +251,11 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     )
     cors_origins: str = Field(
         default="",
-        description="Comma-separated origins that may call the REST API from a browser, such as"
+        description="Comma-separated origins that may call the REST API and open WebSockets from a browser, such as"
         " `https://app.example`. If empty, CORS is disabled.",
+    )
+    cors_allow_credentials: bool = Field(
+        default=False, description="Let the pages of `CORS_ORIGINS` send cookies. Not allowed with the origin `*`."
     )
     rate_limit_per_10s: int = Field(
         default=300,
@@ -265,7 +268,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=30,
         gt=0,
         le=3600,
-        description="How long a client may take to send a request body, or to accept a part of a streamed response.",
+        description="How long a client may take to send a request body, plus a second for each 64 KiB, or to accept a"
+        " part of a streamed response or a WebSocket message.",
     )
     request_memory_mib: int = Field(
         default=DEFAULT_REQUEST_MEMORY_MIB,
@@ -459,6 +463,13 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         if info.data.get("redis_url") and not namespace:
             raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
         return namespace
+
+    @field_validator("cors_allow_credentials")
+    @classmethod
+    def _refuse_with_any_origin(cls, is_allowed: bool, info: ValidationInfo) -> bool:
+        if is_allowed and "*" in split_list(info.data.get("cors_origins", "")):
+            raise PydanticCustomError("cors", "any site could act as its visitors; replace `*` in CORS_ORIGINS")
+        return is_allowed
 
     @field_validator("breakpoint_seconds", "abandon_changed_sagas")
     @classmethod

@@ -311,6 +311,7 @@ def _create_http_servers(
         root_path=settings.root_path,
         forwarded_allow_ips=settings.forwarded_allow_ips,
         cors_origins=split_list(settings.cors_origins),
+        cors_allow_credentials=settings.cors_allow_credentials,
         memory_bytes=settings.request_memory_mib * MIB,
     )
     return HttpServer(components.app, sockets[0], public), HttpServer(components.admin_app, sockets[1], admin)

@@ -36,8 +36,8 @@ from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.repository import Repository
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.signatures import check_handler, name_of
-from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_mounted_apps
-from dockyard.http.json_bodies import StrictJsonRoute
+from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
+from dockyard.http.json_bodies import DEFAULT_JSON_LIMITS, JsonLimits, StrictJsonRoute
 from dockyard.messaging.dead_letter_admin import DeadLetterAdmin
 from dockyard.messaging.dead_letters_http import dead_letter_router
 from dockyard.messaging.external_subscriber import ExternalHandler, ExternalSubscription
@@ -147,6 +147,8 @@ class Service(Generic[S]):
         migrations: The directory of the service's Alembic migrations. The framework migrates its own tables.
         description: One sentence for the OpenAPI document.
         embedded: The service runs inside an application that has its own server and routes. See `lifespan`.
+        app_options: Arguments of `FastAPI` for `app`, such as `lifespan`, `dependencies` or `max_body_size`.
+        json_limits: The limits of the JSON bodies of all routes that have none of their own.
 
     Attributes:
         app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
@@ -163,6 +165,8 @@ class Service(Generic[S]):
         migrations: Path | None = None,
         description: str = "",
         embedded: bool = False,
+        app_options: Mapping[str, Any] | None = None,
+        json_limits: JsonLimits = DEFAULT_JSON_LIMITS,
     ) -> None:
         if embedded:
             settings = embedding.with_embedded_defaults(settings)
@@ -175,7 +179,8 @@ class Service(Generic[S]):
         namespace = {"model_config": {"env_prefix": f"DOCKYARD_{name.upper()}_"}, "__module__": settings.__module__}
         self.settings_class = cast(type[S], type(settings.__name__, (settings,), namespace))
         self._readiness_checks: list[Callable[[], None]] = []
-        self.app = create_app(name, description, APIRouter(), [self._check_readiness])
+        self.app = create_app(name, description, APIRouter(), [self._check_readiness], **app_options or {})
+        self.app.state.json_limits = json_limits
         self.admin_app = create_admin_app(name, [self._check_readiness])
         self.app.router.route_class = StrictJsonRoute
         self._resources: list[Resource[Any]] = []
@@ -931,7 +936,7 @@ class Service(Generic[S]):
         )
         self.app.state.token_verifier = self.admin_app.state.token_verifier = verifier
         require_access_rules(self.app, self.admin_app)
-        prepare_mounted_apps(self.app, self.admin_app)
+        prepare_apps(self.app, self.admin_app)
         grpc_apis = context.get(self._create_grpc_apis)
         if grpc_apis.allows_users or not (self._is_embedded or has_only_own_authentication(self.app)):
             require_issuer(context.settings)

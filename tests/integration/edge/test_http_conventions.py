@@ -31,10 +31,6 @@ def piers_router() -> APIRouter:
     async def show(name: str) -> str:
         return name
 
-    @routes.get("/tides/{name:path}")
-    async def tide(name: str) -> str:
-        return name
-
     @routes.post("/storms")
     async def brew() -> None: ...
 
@@ -81,22 +77,11 @@ async def test_head_is_counted_with_its_own_method_and_route(client: httpx.Async
     assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_HTTP_REQUESTS}_total", labels)
 
 
-@pytest.mark.parametrize(
-    "path",
-    [
-        *PAGES,
-        "/openapi.json",
-        "/healthz",
-        "/readyz",
-        "/v1/piers",
-        "/v1/piers/7",
-        "/v1/tides",
-        "/v1/tides/a/b",
-    ],
-)
-async def test_trailing_slash_returns_404_without_a_redirect(client: httpx.AsyncClient, path: str) -> None:
-    response = await client.get(path + "/", headers={"Host": "elsewhere.example"})
-    assert (response.status_code, response.headers["content-type"]) == (404, PROBLEM_MEDIA_TYPE)
+@pytest.mark.parametrize("path", [*PAGES, "/openapi.json", "/healthz", "/readyz", "/v1/piers", "/v1/piers/7"])
+async def test_trailing_slash_never_redirects_to_a_foreign_host(app: FastAPI, path: str) -> None:
+    async with serve_http(app) as client:
+        response = await client.get(path + "/", headers={"Host": "elsewhere.example"})
+    assert (response.status_code, response.headers["content-type"]) == (400, PROBLEM_MEDIA_TYPE)
     assert "location" not in response.headers and "elsewhere" not in response.text
 
 

@@ -15,7 +15,7 @@ from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
 from dockyard.http.app import create_app, idempotency_key
-from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
+from dockyard.http.json_bodies import JsonLimits, RequestBody, StrictJsonRoute
 from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
 from dockyard.http.server import ACCEPTS_PER_ITERATION
@@ -64,7 +64,9 @@ def app() -> FastAPI:
     async def echo(key: Annotated[str, Depends(idempotency_key)], prefer: Annotated[str, Header()] = "") -> list[str]:
         return [key, prefer]
 
-    return create_app("example", "Piers.", routes)
+    app = create_app("example", "Piers.", routes)
+    app.state.json_limits = JsonLimits(max_keys=32)
+    return app
 
 
 @asynccontextmanager

@@ -8,6 +8,13 @@ TOKEN_CACHE_TESTS = "tests/unit/edge/test_token_cache.py"
 
 MUTANTS = (
     Mutant(
+        "any page may open a WebSocket with its visitor's cookies",
+        "libs/dockyard/http/websockets.py",
+        "if not self._is_origin_allowed(Headers(scope=scope)):",
+        "if False:",
+        ("tests/integration/edge/test_plain_app.py::test_a_websocket_needs_its_credential_and_a_known_origin",),
+    ),
+    Mutant(
         "the routes of the admin API need no access rule",
         "libs/dockyard/service/service.py",
         "require_access_rules(self.app, self.admin_app)",

@@ -5,7 +5,8 @@ import json
 import pytest
 
 from dockyard.errors import InvalidRequestError
-from dockyard.http.json_bodies import JSON_KEYS_MAX, parse_json
+from dockyard.http.json_bodies import parse_json
+from shop.request_limits import JSON_LIMITS
 
 INVALID_BODIES = {
     "duplicate key": b'{"quantity": 1, "quantity": 2}',
@@ -18,15 +19,15 @@ INVALID_BODIES = {
     "truncated": b'{"quantity": ',
     "two values": b"{} {}",
     "only whitespace": b" ",
-    "too many objects": b"[" + b"{}," * 80_000 + b"{}]",
-    "too many keys": json.dumps(dict.fromkeys(map(str, range(27_000)), 1)).encode(),
+    "too many objects": b"[" + b"{}," * 2_500 + b"{}]",
+    "too many keys": json.dumps(dict.fromkeys(map(str, range(33)), 1)).encode(),
 }
 
 
 @pytest.mark.parametrize("body", INVALID_BODIES.values(), ids=INVALID_BODIES)
 def test_malformed_or_ambiguous_json_is_rejected(body: bytes) -> None:
     with pytest.raises(InvalidRequestError) as raised:
-        parse_json(body)
+        parse_json(body, JSON_LIMITS)
     assert raised.value.code == "malformed-body"
 
 
@@ -34,9 +35,9 @@ def test_valid_json_is_parsed() -> None:
     document = {
         "lines": [{"sku": "lamp", "quantity": 2}],
         "name": "東京",
-        "more": dict.fromkeys(map(str, range(JSON_KEYS_MAX)), None),
+        "more": dict.fromkeys(map(str, range(JSON_LIMITS.max_keys)), None),
     }
-    assert parse_json(json.dumps(document).encode()) == document
+    assert parse_json(json.dumps(document).encode(), JSON_LIMITS) == document
 
 
 @pytest.mark.parametrize(
