@@ -156,7 +156,7 @@ def _is_body_streamed(scope: Scope) -> bool:
     """Return whether a body goes to uploaded files or to a route that reads it itself, and is not parsed in memory."""
     if (field := getattr(scope.get("route"), "body_field", None)) is None:
         return "route" in scope and not may_be_json(scope)
-    is_multipart = (Headers(scope=scope).get("content-type") or "").startswith("multipart/")
+    is_multipart = Headers(scope=scope).get("Content-Type", "").startswith("multipart/")
     return is_multipart and isinstance(field.field_info, Form)
 
 
