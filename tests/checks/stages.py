@@ -125,7 +125,7 @@ SLOW_STAGES = (
         "sweep",
         "The other crash points, faults and cases, the README's commands, and slow tests of the tooling",
         f"make .venv/generator/bin/openapi-python-client && {SWEEP}",
-        timeout_minutes=90,
+        timeout_minutes=120,
     ),
     Stage("manifest-scans", "The other schema versions and checkov scans", f"{CHECK_MANIFESTS} -m sweep"),
     Stage("mutants", "Each injected bug must fail a test", f"{PYTHON} -m tests.mutants", timeout_minutes=60),

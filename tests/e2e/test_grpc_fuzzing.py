@@ -23,7 +23,7 @@ from shop.shipping.v1 import shipping_pb2
 from tests.e2e.platform_client import full_access_headers
 from tests.e2e.random_protobuf_messages import GARBAGE, random_message
 
-pytestmark = pytest.mark.xdist_group("fuzz-platform")
+pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("fuzz-platform")]
 
 SEED = os.environ.get("DOCKYARD_SEED", "0")
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))

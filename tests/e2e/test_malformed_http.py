@@ -9,7 +9,7 @@ from tests.integration.edge.raw_http_cases import CASE_GROUPS, HOST
 from tests.integration.edge.test_raw_http import connect, receive, send, statuses
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-pytestmark = pytest.mark.xdist_group("fuzz-platform")
+pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("fuzz-platform")]
 
 # A path of each service that accepts a body. It replaces the placeholder path in the raw requests.
 TARGETS = {

@@ -122,6 +122,7 @@ def test_a_price_in_yen_is_charged_in_yen(seeded: LocalPlatform) -> None:
     assert place(seeded, "fan=1")["total"] == {"minor_units": 500, "currency": "JPY"}
 
 
+@pytest.mark.sweep_except("orchestrated", "choreographed")
 @pytest.mark.parametrize("coordination", list(CoordinationMode))
 def test_a_confirmed_order_can_be_shipped(seeded: LocalPlatform, coordination: str) -> None:
     order_id = place(seeded, f"lamp=1 --coordination {coordination}")["order_id"]

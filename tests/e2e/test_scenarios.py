@@ -57,7 +57,8 @@ def patched(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
         yield platform
 
 
-@pytest.mark.sweep_except("crash-recovery", "cqrs", "repair")
+@pytest.mark.xdist_group("scenarios")
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_passes_and_leaves_the_platform_healthy(protected: LocalPlatform, name: str) -> None:
     verdict = visit(STOPS[name], Lab(pytest.fail, protected))  # Progress would mean that it starts a platform.
@@ -74,6 +75,8 @@ def test_a_scenario_passes_and_leaves_the_platform_healthy(protected: LocalPlatf
     eventually(check_health)
 
 
+@pytest.mark.xdist_group("scenarios")
+@pytest.mark.sweep
 async def test_only_one_scenario_runs_at_a_time(protected: LocalPlatform) -> None:
     async with open_shop(protected) as shop, shop.exclude_other_scenarios():
         with pytest.raises(ConflictError, match="another scenario"):
@@ -92,6 +95,7 @@ def test_a_scenario_fails_without_its_protection(request: pytest.FixtureRequest,
     assert any(item.needs_pattern and not item.met for item in verdict.demonstration), verdict
 
 
+@pytest.mark.xdist_group("shared-platform")
 @pytest.mark.parametrize(
     ("query", "status"),
     [
@@ -100,7 +104,7 @@ def test_a_scenario_fails_without_its_protection(request: pytest.FixtureRequest,
         ({"names": "nowhere"}, 404),
     ],
 )
-def test_an_unsafe_failpoint_is_refused(protected: LocalPlatform, query: dict[str, str], status: int) -> None:
-    url, headers = f"{protected.admin_urls['order']}/v1/failpoint", protected.auth_headers("grace", OPERATOR)
+def test_an_unsafe_failpoint_is_refused(platform: LocalPlatform, query: dict[str, str], status: int) -> None:
+    url, headers = f"{platform.admin_urls['order']}/v1/failpoint", platform.auth_headers("grace", OPERATOR)
 
     assert httpx.put(url, params=query, headers=headers, trust_env=False).status_code == status

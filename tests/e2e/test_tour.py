@@ -21,12 +21,14 @@ def test_without_arguments_the_stops_are_listed() -> None:
     assert [stop["stop"] for stop in json.loads(run_tour("--json").stdout)["stops"]] == [*STOPS]
 
 
+@pytest.mark.sweep
 def test_an_unknown_stop_is_a_usage_error() -> None:
     result = run_tour("saga", "paxos")
 
     assert result.returncode == 2 and "paxos" in result.stderr
 
 
+@pytest.mark.sweep
 def test_a_stop_without_its_engine_is_skipped_and_says_how_to_install_it() -> None:
     result = run_tour("gossip", "--json", PATH="")  # No Java can be found.
 

@@ -168,6 +168,7 @@ async def test_a_timeout_or_an_abort_leaves_no_visa(system: System, code: str, a
     assert (await system.finish(), system.consulate.statuses) == (["desk 7", code], {trip_id: final})
 
 
+@pytest.mark.sweep_except("outside system")
 @pytest.mark.parametrize("decider", ["outside system", "operator"])
 async def test_a_saga_that_cannot_cancel_is_parked_and_resumes_by_itself(system: System, decider: str) -> None:
     trip_id = await system.start()
@@ -182,6 +183,7 @@ async def test_a_saga_that_cannot_cancel_is_parked_and_resumes_by_itself(system:
     assert (await system.finish(), system.consulate.statuses) == (["desk 7", "wait-timed-out"], {trip_id: "withdrawn"})
 
 
+@pytest.mark.sweep
 async def test_advancing_both_services_ends_a_sleep_and_then_a_pending_action(system: System) -> None:
     urls = {"trips": system.trips.url, "visas": system.visas.url}
     trip_id = await system.start(name="later")

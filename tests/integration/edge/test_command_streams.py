@@ -317,6 +317,7 @@ async def test_server_stops_reading_at_the_in_flight_limit(
         hotels.release.set()
 
 
+@pytest.mark.sweep
 async def test_server_applies_backpressure_to_a_client_that_does_not_read(
     peer: grpc.aio.Channel, hotels: EchoParticipant, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -127,6 +127,7 @@ async def test_rebuild_repairs_a_corrupt_read_model(trips: TripService) -> None:
     assert await trips.rows(SELECT_TRIPS) == expected
 
 
+@pytest.mark.sweep
 async def test_second_rebuild_conflicts_until_the_first_is_abandoned(trips: TripService) -> None:
     async with long_running_read(trips):
         assert not (await trips.view.rebuild("first")).is_done
@@ -140,6 +141,7 @@ async def test_second_rebuild_conflicts_until_the_first_is_abandoned(trips: Trip
     await rebuild(trips.view, "second")
 
 
+@pytest.mark.sweep
 async def test_requests_with_one_key_share_one_rebuild(trips: TripService) -> None:
     expected = await book(trips, "a", 10)
     await asyncio.gather(*(rebuild(trips.view) for _ in range(4)))

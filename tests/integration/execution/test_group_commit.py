@@ -34,6 +34,7 @@ async def ignore_failed_flush(tx: Transaction) -> None:
         await tx.session.flush()
 
 
+@pytest.mark.sweep_except("commit-middle", "close-last", "roll_back-middle", "ignore_failed_flush-last")
 @pytest.mark.parametrize("position", [1, 2], ids=["middle", "last"])
 @pytest.mark.parametrize("misuse", [commit, close, roll_back, ignore_failed_flush])
 async def test_handler_that_ends_the_shared_session_neither_loses_nor_repeats_writes(

@@ -129,6 +129,7 @@ async def write_in_a_query_and_reject(session: AsyncSession) -> None:
     reject_if((await session.scalars(select(changed.sold))).one() > 2)
 
 
+@pytest.mark.sweep_except("change_json_and_reject", "round_a_price", "check_a_version")
 @pytest.mark.parametrize(
     "work",
     [

@@ -1,5 +1,7 @@
 """A test of the events that the inventory service consumes and publishes in a choreographed checkout."""
 
+import pytest
+
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from tests.checkout_event_helpers import make_event, publish
@@ -21,6 +23,7 @@ def order_placed(order_id: str, coordination: str = "choreographed", **quantitie
     )
 
 
+@pytest.mark.sweep
 async def test_choreographed_orders_deduct_and_return_stock(make_database: DatabaseFactory, clean_redis: str) -> None:
     async with serve_inventory(make_database, redis_url=clean_redis, redis_namespace=NAMESPACE) as inventory:
         orders = [

@@ -14,6 +14,8 @@ from tests.e2e.platform_client import SERVED_ADDRESS, fresh_key
 from tests.integration.coordination.conftest import open_harness
 from tests.integration.coordination.harness import SAFE_COORDINATIONS, CoordinationHarness, SyncDatabaseClient
 
+pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("shop-isolation")]
+
 # Only order A ships to this zone. Its carrier has no capacity.
 FULL_ZONE = "IS"
 LOCK_ZONE = "SELECT 1 FROM carrier_zones WHERE zone = $1 FOR UPDATE"
@@ -88,7 +90,6 @@ def shop(harness: CoordinationHarness) -> Shop:
 
 @pytest.mark.parametrize("mode", ["orchestrated", "choreographed"])
 # --8<-- [start:dirty-read]
-@pytest.mark.sweep_except("orchestrated")
 def test_saga_exposes_effects_that_it_later_compensates(shop: Shop, mode: str) -> None:
     with shop.order_a_waiting_at_shipping(mode, on_hand=1, quantity=1):
         assert shop.stock() == {"sold": 1}
@@ -128,7 +129,6 @@ def test_two_phase_commit_makes_another_order_wait_for_the_outcome(shop: Shop) -
     # --8<-- [end:two-phase]
 
 
-@pytest.mark.sweep_except("choreographed")
 @pytest.mark.parametrize("mode", SAFE_COORDINATIONS)
 def test_undoing_an_order_keeps_the_deduction_of_another(shop: Shop, mode: str) -> None:
     with shop.order_a_waiting_at_shipping(mode, on_hand=10, quantity=2):

@@ -149,6 +149,7 @@ async def test_a_separate_schema_leaves_the_applications_privileges_alone(lamps:
             await execute(urls.service, statement)
 
 
+@pytest.mark.sweep
 async def test_service_role_rebuilds_a_projection(lamps: Lamps) -> None:
     urls = await lamps.provision()
     await migrate(urls.service, owner_url=urls.owner)

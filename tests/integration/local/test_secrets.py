@@ -143,6 +143,7 @@ def test_directory_with_unrelated_files_is_rejected(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
 
+@pytest.mark.sweep_except("--postgres-postgresql://me:hunter2@db:5432/postgres", "--redis-db:0")
 @pytest.mark.parametrize(
     "address", ["postgresql://me:hunter2@db:5432/postgres", "db", "db:0", "d\nb:5432", "db:5432/x"]
 )
@@ -197,6 +198,11 @@ PARTIAL_TARGET = '{"services": {"order": {"host": "order", "http_port": 1, "grpc
 URLS = ", ".join(f'"{service.name}": "postgresql://me:hunter2@db/x?sslmode=perhaps"' for service in SERVICES)
 
 
+@pytest.mark.sweep_except(
+    "None-Too many levels of symbolic links-status",
+    "target1-invalid address for order-order list",
+    "target2-order|inventory|sslmode-audit",
+)
 @pytest.mark.parametrize("command", ["status", "order list", "audit", "demo", "bench"])
 @pytest.mark.parametrize(
     ("target", "expected"),
@@ -227,6 +233,7 @@ def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
         secrets.generate(servers)
 
 
+@pytest.mark.sweep
 def test_databases_accept_passwords_with_special_characters(directory: Path) -> None:
     url = directory / "order" / "database_url"
     parts = urlsplit(url.read_text())

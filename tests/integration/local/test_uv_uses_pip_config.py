@@ -86,6 +86,7 @@ def test_index_and_certificate_come_from_pip_conf(tmp_path: Path, index: str) ->
     assert install(tmp_path, f"[global]\nquiet = 1\ncert = {tmp_path}/ca.pem\n[install]\nindex-url = {index}\n") == ""
 
 
+@pytest.mark.sweep
 def test_uv_variables_take_precedence(tmp_path: Path, index: str) -> None:
     pip_conf = "[global]\nindex-url = https://127.0.0.1:1/\ntrusted-host =\n  127.0.0.2\n  127.0.0.1\n"
     assert install(tmp_path, pip_conf, UV_DEFAULT_INDEX=index) == ""

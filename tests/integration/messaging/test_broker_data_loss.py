@@ -102,6 +102,7 @@ async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness
         assert await harness.effects(group) == ids(numbered_events(7)), group
 
 
+@pytest.mark.sweep_except("everything", "newest-entry", "wrong-key-type")
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_without_new_events(loss: str, harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(5))

@@ -174,6 +174,14 @@ async def test_duplicates_share_one_call_that_outlives_its_caller(visas: Replica
     assert await visas.leftovers() == []
 
 
+@pytest.mark.sweep_except(
+    "retry-immediate-operations0-issued-journal0",
+    "retry-reserve-operations2-released-journal2",
+    "retry-prepare-operations5-issued-journal5",
+    "recovery-immediate-operations1-withdrawn-journal1",
+    "recovery-reserve-operations3-issued-journal3",
+    "recovery-prepare-operations4-released-journal4",
+)
 @pytest.mark.parametrize(
     ("mode", "operations", "status", "journal"),
     [
