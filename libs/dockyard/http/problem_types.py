@@ -151,6 +151,7 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
         "An operator found that the call to an outside system had no effect.", DO_NOT_RETRY
     ),
     "call-in-flight": ProblemType("An attempt of the call to an outside system has not ended yet.", RELOAD_STATE),
+    "saga-ended": ProblemType("The saga of an external step has ended, so its call is not repeated.", DO_NOT_RETRY),
     "hold-expired": ProblemType("A hold expired before the transaction was decided, which aborted it.", DO_NOT_RETRY),
     "hold-not-found": ProblemType("There is no hold or prepared transaction to confirm for this key.", DO_NOT_RETRY),
     "transaction-expired": ProblemType(

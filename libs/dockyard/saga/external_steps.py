@@ -80,7 +80,7 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
         if self._step.undo is NOTHING_TO_UNDO:
             return RejectedError(problem, code="saga-ended")
         # Only an operator's forced action ends a saga without the outcome of such a step.
-        return ManualActionRequiredError(f"{problem}: use `dockyard dead-letters resolve`", code="saga-ended")
+        return ManualActionRequiredError(f"{problem}: use `dockyard dead-letters resolve`")
 
 
 def list_external_steps(sagas: Iterable[CompiledSaga]) -> list[Step]:
