@@ -275,7 +275,7 @@ async def test_call_of_a_saga_that_was_closed_by_force_is_left_to_the_operator(
     airline.calls.clear()
 
     async with Agency(airline).running(await without_backoff(settings)) as agency:
-        assert (await agency.until_dead_letter())["error"].startswith("saga-ended: ")
+        assert (await agency.until_dead_letter())["error"].endswith("use `dockyard dead-letters resolve`")
     assert airline.calls == []
 
 
