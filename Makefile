@@ -45,6 +45,8 @@ PATRONI_PYTHON ?= $(if $(filter 0,$(shell id -u)),$(firstword $(wildcard /usr/bi
 
 # The stamp file of Cassandra's jars, which come from Maven. The drills find them in this directory.
 CASSANDRA := $(VENV)/servers/cassandra/.installed
+# The same for the Kafka broker of the stage `kafka`.
+KAFKA := $(VENV)/servers/kafka/.installed
 HAS_JAVA := command -v java >/dev/null && command -v mvn >/dev/null
 
 # What the pinned requirements support without a compiler. Python versions between these two work too.
@@ -157,6 +159,10 @@ install-ha: $(CLI) $(PATRONI)
 .PHONY: install-cassandra
 install-cassandra: $(CLI) $(CASSANDRA)
 
+# Also install a Kafka broker, for the tests of the bridge; needs Java 17 and Maven.
+.PHONY: install-kafka
+install-kafka: $(CLI) $(KAFKA)
+
 # Regenerate the stubs from proto/.
 .PHONY: proto
 proto: $(STAMP)
@@ -215,11 +221,12 @@ lock: $(UV)
 	$(LOCK) $(UPGRADE) $(PROJECTS) -o requirements/runtime.txt
 	$(LOCK) $(UPGRADE) --all-extras -c requirements/runtime.txt $(PROJECTS) -o requirements/dev.txt
 	$(LOCK) $(UPGRADE) --extra cli -c requirements/dev.txt $(PROJECTS) -o requirements/tools.txt
+	$(LOCK) $(UPGRADE) --extra kafka -c requirements/dev.txt $(PROJECTS) -o requirements/runtime-kafka.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/build.in -o requirements/build.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/servers.in -o $(SERVERS)
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt --no-annotate --extra cli libs/pyproject.toml -o $(PROJECT_PINS)/runtime.txt
-	$(LOCK) $(UPGRADE) -c requirements/dev.txt --no-annotate --all-extras libs/pyproject.toml requirements/project.in \
-	  -o $(PROJECT_PINS)/dev.txt
+	$(LOCK) $(UPGRADE) -c requirements/dev.txt --no-annotate --extra testing libs/pyproject.toml \
+	  requirements/project.in -o $(PROJECT_PINS)/dev.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/docs.in -o requirements/docs.txt
 	$(LOCK) $(UPGRADE) requirements/generator.in -o requirements/generator.txt
 	$(LOCK) $(UPGRADE) requirements/deploy.in -o requirements/deploy.txt
@@ -325,9 +332,9 @@ $(PATRONI): requirements/patroni.txt $(UV)
 	@$(INSTALL) --python $(VENV)/servers/patroni --compile-bytecode -r $<
 	@touch $@
 
-$(CASSANDRA): requirements/cassandra.xml | $(UV)
-	@$(HAS_JAVA) || { echo "Cassandra needs Java 17 and Maven (Debian: apt-get install openjdk-17-jre-headless maven)." >&2; exit 1; }
-	@echo "Installing Cassandra into $(@D)." >&2
+$(CASSANDRA) $(KAFKA): $(VENV)/servers/%/.installed: requirements/%.xml | $(UV)
+	@$(HAS_JAVA) || { echo "$* needs Java 17 and Maven (Debian: apt-get install openjdk-17-jre-headless maven)." >&2; exit 1; }
+	@echo "Installing $* into $(@D)." >&2
 	@rm -rf $(@D)
 	@mvn --quiet --batch-mode --strict-checksums --file $< -DincludeScope=runtime -DoutputDirectory=$(CURDIR)/$(@D) \
 	  org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies

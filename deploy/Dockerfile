@@ -6,7 +6,9 @@ ARG PYTHON_IMAGE=docker.io/library/python:3.15-slim-bookworm
 # hadolint ignore=DL3006
 FROM ${PYTHON_IMAGE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
-COPY requirements/runtime.txt /tmp/
+# runtime-kafka.txt adds the extra `dockyard[kafka]`.
+ARG REQUIREMENTS=runtime.txt
+COPY requirements/${REQUIREMENTS} /tmp/runtime.txt
 # The optional secret `ca` is the CA certificate of a private package registry. Without it, pip uses its default CAs.
 RUN --mount=type=secret,id=ca,target=/tmp/ca.pem \
     if [ -s /tmp/ca.pem ]; then export PIP_CERT=/tmp/ca.pem; fi \

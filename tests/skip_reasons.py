@@ -19,6 +19,7 @@ ALLOWED_SKIP_REASONS = frozenset(
         "Helm is not installed",
         "Java is not installed",
         "no Docker engine",
+        "Kafka is not installed",
         "npm is not installed",
         "PgBouncer is not installed",
         "Prometheus is not installed",

@@ -5,7 +5,10 @@ from inventory.choreography import RULES
 from inventory.grpc import InventoryServicer
 from inventory.service import service
 from shop.inventory.v1.inventory_pb2_grpc import add_InventoryServiceServicer_to_server
-from shop.topics import CATALOGUE
+from shop.topics import CATALOGUE, HAS_KAFKA
+
+if HAS_KAFKA:
+    from inventory import kafka  # noqa: F401  (imported to register)
 
 __all__ = ["service"]
 

@@ -1,5 +1,7 @@
 """The shop's topics. An event's key is its order id, a SKU in the catalogue, or the id of an erasure's saga."""
 
+import os
+
 from dockyard import mark_personal
 from dockyard.messaging import Topic
 from shop.checkout_steps import PARTICIPANT_EVENTS, PARTICIPANTS
@@ -8,6 +10,9 @@ from shop.events.v1 import events_pb2 as events
 
 mark_personal(events.OrderPlaced, "ship_to", subject="customer_id")
 mark_personal(events.Checkout, "ship_to", subject="customer_id")
+
+# With a Kafka cluster, the order service exports its events, and the inventory service imports deliveries.
+HAS_KAFKA = "DOCKYARD_KAFKA_SERVERS" in os.environ
 
 CATALOGUE = Topic("catalogue", events=[events.ProductListed], publishers=["inventory"], subscribers=["order"])
 
@@ -24,7 +29,7 @@ ORDERS = Topic(
     ],
     publishers=["order"],
     # The first participant starts a choreographed checkout. Shipping releases the parcels of confirmed orders.
-    subscribers=[PARTICIPANTS[0], "shipping"],
+    subscribers=[PARTICIPANTS[0], "shipping", *(["order"] if HAS_KAFKA else [])],
 )
 
 # The steps of the choreographed checkout that follow `OrderPlaced`.

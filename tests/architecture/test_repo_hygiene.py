@@ -65,7 +65,13 @@ def make_targets() -> set[str]:
 
 
 @pytest.mark.parametrize(
-    ("name", "extras"), [("runtime.txt", ()), ("tools.txt", ("cli",)), ("dev.txt", ("testing", "plots", "dev"))]
+    ("name", "extras"),
+    [
+        ("runtime.txt", ()),
+        ("runtime-kafka.txt", ("kafka",)),
+        ("tools.txt", ("cli",)),
+        ("dev.txt", ("testing", "kafka", "plots", "dev")),
+    ],
 )
 def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str, ...]) -> None:
     pinned = pinned_versions(name)

@@ -180,6 +180,12 @@ SLOW_STAGES = (
         (JAVA,),
     ),
     Stage(
+        "kafka",
+        "The Kafka bridge on a real broker: two replicas, kills, a rebalance, a restart, TLS and SASL",
+        f"make install-kafka && {PYTEST} tests/integration/kafka/broker_checks.py",
+        (JAVA,),
+    ),
+    Stage(
         "observability",
         "Traces, dashboards and alerts, with Jaeger and Prometheus",
         f"{PYTEST} tests/deploy/observability/stack_checks.py",

@@ -11,6 +11,7 @@ from pathlib import Path
 from pydantic.fields import FieldInfo
 
 from cart.service import CartSettings
+from dockyard.kafka import KafkaSettings
 from dockyard.runtime.settings import AuthSettings, ServiceSettings
 from dockyard_cli.console.settings import ConsoleSettings
 from order.service import OrderSettings
@@ -38,6 +39,7 @@ def render_tables() -> str:
         f"The {service} service": {name: field for name, field in settings.model_fields.items() if name not in shared}
         for service, settings in SERVICES.items()
     }
+    groups["The Kafka bridge"] = KafkaSettings.model_fields
     groups["The console"] = {
         name: field for name, field in ConsoleSettings.model_fields.items() if name not in AuthSettings.model_fields
     }

@@ -14,13 +14,15 @@ from dockyard.messaging.event_envelopes import DeliveredEvent
 
 _GROUP = bindparam("consumer_group", type_=Text)
 
-INSERT_MISSING_OFFSETS = text(
+CREATE_OFFSETS = text(
     """
-    INSERT INTO dockyard.inbox (consumer_group, stream)
-    SELECT :consumer_group, stream FROM unnest(:streams) AS new (stream) ORDER BY stream COLLATE "C"
+    INSERT INTO dockyard.inbox (consumer_group, stream, number)
+    SELECT :consumer_group, stream, number FROM unnest(:streams, :numbers) AS new (stream, number)
+     ORDER BY stream COLLATE "C"
     ON CONFLICT DO NOTHING
     """
-).bindparams(_GROUP, *text_arrays("streams"))
+).bindparams(_GROUP, *text_arrays("streams"), *bigint_arrays("numbers"))
+SELECT_STREAMS = text("SELECT stream FROM dockyard.inbox WHERE consumer_group = :consumer_group").bindparams(_GROUP)
 SELECT_OFFSETS = text(
     "SELECT stream, number FROM dockyard.inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)"
 ).bindparams(_GROUP, *text_arrays("streams"))
@@ -63,8 +65,17 @@ class Inbox:
 
     async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
         """Return how far the consumer group has read each broker stream, creating missing offsets at 0."""
-        await self._connection.execute(INSERT_MISSING_OFFSETS, {"consumer_group": self._group, "streams": streams})
+        await self.create_offsets(dict.fromkeys(streams, 0))
         return await self._select_offsets(streams)
+
+    async def create_offsets(self, offsets: Mapping[str, int]) -> bool:
+        """Store the offsets of those streams that have none yet, and return whether there were any."""
+        params = {"consumer_group": self._group, "streams": list(offsets), "numbers": list(offsets.values())}
+        return await self._connection.count(CREATE_OFFSETS, params) > 0
+
+    async def list_streams(self) -> Sequence[str]:
+        """Return the streams in which the consumer group has an offset."""
+        return (await self._connection.execute(SELECT_STREAMS, {"consumer_group": self._group})).column()
 
     async def _select_offsets(self, streams: Sequence[str]) -> dict[str, int]:
         rows = await self._connection.execute(SELECT_OFFSETS, {"consumer_group": self._group, "streams": streams})

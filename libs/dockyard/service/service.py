@@ -154,6 +154,7 @@ class Service(Generic[S]):
         app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
         admin_app: The FastAPI application for operators, which is served on its own port.
         choreography_rules: The rules that were passed to `choreography`, for `validate_rules` and `render_diagram`.
+        imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
     """
 
     def __init__(
@@ -193,6 +194,7 @@ class Service(Generic[S]):
         self._sagas: list[CompiledSaga] = []
         self._context: ServiceContext | None = None
         self.choreography_rules: Sequence[Rule] = ()
+        self.imported_types: dict[str, type] = {}
         self._messaging = ServiceMessaging(name)
         self.resource(self._messaging.start)
         self.admin_app.include_router(dead_letter_router(lambda: DeadLetterAdmin(self.context.database)))
@@ -350,9 +352,10 @@ class Service(Generic[S]):
 
     def _list_stored_types(self) -> StoredTypes:
         topics = (*self.published_topics, *self.subscribed_events)
+        events = {f"{topic.name}:{topic.codec(event).name}": event for topic in topics for event in topic.events}
         return StoredTypes(
             aggregates={definition_of(cls).name: cls for cls in self._repositories},
-            messages={f"{topic.name}:{topic.codec(event).name}": event for topic in topics for event in topic.events},
+            messages=events | self.imported_types,
             timers={item.name: item.request_type for item in self._commands if isinstance(item.request_type, type)},
             sagas=[(saga.plan.name, saga.declaration.input_codec.type) for saga in self._sagas],
             actions={name: registered.action.request_codec.type for name, registered in self._actions.items()},

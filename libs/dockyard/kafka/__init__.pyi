@@ -1,0 +1,3 @@
+from .bridge import KafkaBridge as KafkaBridge
+from .records import KafkaMessage as KafkaMessage
+from .settings import KafkaSettings as KafkaSettings

@@ -1,0 +1,135 @@
+"""The declaration of a service's exports to Kafka and imports from it."""
+
+import inspect
+import re
+from collections.abc import Callable
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import StartupError
+from dockyard.execution.signatures import check_handler
+from dockyard.execution.watchdog import check_timeout
+from dockyard.kafka.importer import Importer, ImportHandler, MessageHandler
+from dockyard.kafka.records import ANY_TYPE, to_record
+from dockyard.kafka.settings import KafkaSettings
+from dockyard.messaging.external_subscriber import Delivery
+from dockyard.messaging.topics import Topic
+from dockyard.payloads import codec_for
+from dockyard.personal_data import find_marks
+from dockyard.runtime.settings import load_settings
+from dockyard.service.service import Service
+
+if TYPE_CHECKING:
+    from dockyard.kafka.client import KafkaWriter
+
+HandlerT = TypeVar("HandlerT", bound=MessageHandler)
+
+
+class KafkaBridge:
+    """A service's connection to a Kafka cluster. The service starts and stays ready while Kafka is down.
+
+    `settings` default to those in the environment, which are read at startup.
+    """
+
+    def __init__(self, service: Service[Any], settings: KafkaSettings | None = None) -> None:
+        self._service = service
+        self._settings = service.resource(lambda _: settings or load_settings(KafkaSettings))
+        service.resource(self._start)
+        self._imports: dict[str, dict[str, ImportHandler]] = {}
+
+    def export(
+        self, topic: Topic, event_type: type, *more_types: type, to: str, convert: Callable[[Any], Any] | None = None
+    ) -> None:
+        """Write events to a Kafka topic as CloudEvents: at least once, and in order for each key.
+
+        Args:
+            topic: The topic to read. It must list this service in `subscribers`, even if the service publishes it.
+            event_type: The type of the events to export.
+            *more_types: Further types.
+            to: The Kafka topic.
+            convert: Returns the public event for an event, or None to leave it out. It must give equal results for
+                equal events. The name of the public event's type is the CloudEvent's `type`.
+
+        Raises:
+            TypeError: If a type that would be written has a field that is marked as personal data.
+        """
+        returned = convert and inspect.signature(convert, eval_str=True).return_annotation
+        for exported in [returned] if convert else [event_type, *more_types]:
+            _refuse_personal_data(exported)
+        writer = self._service.resource(self._open_writer)
+
+        @self._service.subscribe_external(topic, event_type, *more_types, name=f"kafka.{_check_name(to).lower()}")
+        async def export_to_kafka(delivery: Delivery, event: Any) -> None:
+            if (public := convert(event) if convert else event) is not None:
+                _refuse_personal_data(type(public))
+                await writer().send(to, to_record(delivery, public, self._settings().namespace))
+
+    def subscribe(
+        self,
+        topic: str,
+        value_type: type,
+        *,
+        event_type: str = ANY_TYPE,
+        skip_existing: bool = False,
+        timeout_seconds: float | None = None,
+    ) -> Callable[[HandlerT], HandlerT]:
+        """Declare a handler, `async def handle(tx, message)`, for the committed records of a Kafka topic.
+
+        Each record has its own transaction, takes effect once, and is handled in order for its key. If it cannot be
+        decoded, or the handler raises or times out, it is retried, and finally becomes a dead letter.
+
+        Args:
+            topic: The Kafka topic.
+            value_type: A Pydantic model, dataclass or msgspec struct for JSON, or a protobuf message for binary values.
+            event_type: Handle only the CloudEvents of this `type`. By default the handler gets all records that no
+                other handler gets. A CloudEvent without a handler is skipped.
+            skip_existing: Begin after the records that the topic has when this service first imports it.
+            timeout_seconds: How long the handler may run, while later records wait. See `Service.action`.
+
+        Raises:
+            ValueError: If the topic has a handler for this `event_type`, or one with another `skip_existing`.
+        """
+        check_timeout(timeout_seconds)
+
+        def register(function: HandlerT) -> HandlerT:
+            check_handler(function, "tx", "message")
+            handlers = self._imports.setdefault(_check_name(topic), {})
+            stored_type = f"kafka/{topic}:{event_type}"
+            if stored_type in self._service.imported_types or not event_type:
+                raise ValueError(f"each handler of the Kafka topic {topic} needs an `event_type` of its own")
+            if any(other.skip_existing != skip_existing for other in handlers.values()):
+                raise ValueError(f"all handlers of the Kafka topic {topic} need the same `skip_existing`")
+            handlers[event_type] = ImportHandler(function, codec_for(value_type), skip_existing, timeout_seconds)
+            self._service.imported_types[stored_type] = value_type
+            return function
+
+        return register
+
+    def _start(self, context: ServiceContext) -> None:
+        if find_spec("confluent_kafka") is None:
+            raise StartupError("the Kafka bridge needs a client library: install the extra `dockyard[kafka]`")
+        from dockyard.kafka.client import KafkaReader, check_settings  # noqa: PLC0415  (tools work without the extra)
+
+        check_settings(self._settings())
+        for topic, handlers in self._imports.items():
+            context.add_task(KafkaReader(self._settings(), Importer(context, topic, handlers), context.clock).run)
+
+    def _open_writer(self, context: ServiceContext) -> "KafkaWriter":
+        from dockyard.kafka.client import KafkaWriter  # noqa: PLC0415  (as in `_start`)
+
+        return KafkaWriter(self._settings(), context)
+
+
+def _check_name(topic: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9._-]{1,249}", topic):
+        raise ValueError(f"the Kafka topic {topic!r} is invalid; use up to 249 letters, digits, '.', '_' and '-'")
+    return topic
+
+
+def _refuse_personal_data(exported: Any) -> None:
+    if find_marks(exported):
+        raise TypeError(
+            f"{exported} has personal data, which no erasure can remove from Kafka:"
+            " pass a function as `convert` that returns an event without it"
+        )

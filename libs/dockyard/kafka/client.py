@@ -1,0 +1,243 @@
+"""The Kafka clients, which are those of confluent-kafka (librdkafka). No other module imports it."""
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+
+from confluent_kafka import (
+    IsolationLevel,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    TopicCollection,
+    TopicPartition,
+)
+from confluent_kafka.admin import AdminClient, OffsetSpec, TopicDescription
+from confluent_kafka.aio import AIOConsumer
+
+from dockyard.core.context import ServiceContext
+from dockyard.errors import InDoubtError, RejectedError, StartupError, UnavailableError
+from dockyard.kafka.importer import Importer
+from dockyard.kafka.records import KafkaRecord
+from dockyard.kafka.settings import KafkaSettings, client_config
+from dockyard.messaging.inbox import AlreadyConsumedError
+from dockyard.runtime import lag_registry
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.retry_loop import retry_forever
+from dockyard.telemetry.logs import get_logger
+
+POLL_SECONDS = 1.0
+REQUEST_TIMEOUT_SECONDS = 5
+BATCH_SIZE_MAX = 25
+LOG_INTERVAL_SECONDS = 5.0
+SYSLOG_WARNING = 4
+CONSUMER_CONFIG = {
+    "isolation.level": "read_committed",
+    "auto.offset.reset": "error",
+    "enable.partition.eof": True,
+    # Kafka's copy of an offset follows the database's. It is only for the tools that show a group's lag.
+    "enable.auto.offset.store": False,
+    "session.timeout.ms": 10_000,
+    "queued.max.messages.kbytes": 8192,
+    "fetch.queue.backoff.ms": 100,
+}
+PRODUCER_CONFIG: dict[str, Any] = {
+    "acks": "all",
+    "enable.idempotence": True,
+    # The partitioner of the Java client. The default is another one.
+    "partitioner": "murmur2_random",
+    # The client then drops the record, so that it cannot arrive after its retry and the next events of its key.
+    "delivery.timeout.ms": REQUEST_TIMEOUT_SECONDS * 1000,
+    # Kafka refuses a whole batch, so a large record must be alone in its own.
+    "batch.size": 16_384,
+}
+# Only these errors are caused by the record. All others, even a missing topic or permission, are an outage.
+REFUSALS = {KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE, KafkaError.INVALID_RECORD}
+
+log = get_logger(__name__)
+
+
+class _RepeatFilter(logging.Filter):
+    """A filter that lets few of the clients' log entries pass. In an outage they log every attempt to connect."""
+
+    _next_at = 0.0
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        if is_due := record.created >= self._next_at:
+            self._next_at = record.created + LOG_INTERVAL_SECONDS
+        return is_due
+
+
+log.addFilter(_RepeatFilter())
+
+
+def _config(settings: KafkaSettings) -> dict[str, Any]:
+    return {**client_config(settings), "logger": log, "log_level": SYSLOG_WARNING}
+
+
+def check_settings(settings: KafkaSettings) -> None:
+    """Raise `StartupError` if the client refuses a setting, such as a malformed certificate."""
+    try:
+        AdminClient(_config(settings))
+    except KafkaException as error:
+        raise StartupError(f"a setting of the Kafka bridge is invalid: {error.args[0].str()}") from None
+
+
+class KafkaWriter:
+    """A producer whose `send` waits until all in-sync replicas have the record."""
+
+    def __init__(self, settings: KafkaSettings, context: ServiceContext) -> None:
+        self._config = _config(settings) | PRODUCER_CONFIG
+        self._producer = Producer(self._config)
+        self._clock = context.clock
+        context.add_task(self.run)
+
+    async def run(self) -> None:
+        """Serve the reports of deliveries until cancelled, and replace the producer after a fatal error."""
+        await retry_forever(self._poll, self._clock, "exporting", {})
+
+    async def _poll(self) -> None:
+        try:
+            await asyncio.to_thread(self._producer.poll, POLL_SECONDS)
+        except KafkaException as error:
+            self._producer = Producer(self._config)
+            raise UnavailableError(repr(error)) from error
+
+    async def send(self, topic: str, record: KafkaRecord) -> None:
+        """Write a record. Raises `RejectedError` if Kafka can never accept it, and otherwise `UnavailableError`."""
+        loop = asyncio.get_running_loop()
+        reports: asyncio.Queue[KafkaError | None] = asyncio.Queue(1)
+
+        def on_delivery(error: KafkaError | None, _: Message) -> None:
+            loop.call_soon_threadsafe(reports.put_nowait, error)
+
+        try:
+            self._producer.produce(topic, record.value, record.key, headers=record.headers, on_delivery=on_delivery)
+            error = await reports.get()
+        except KafkaException as refusal:
+            error = refusal.args[0]
+        if error is not None:
+            error_type = RejectedError if error.code() in REFUSALS else UnavailableError
+            raise error_type(f"Kafka has not accepted a record for {topic}: {error.str()}")
+
+
+class KafkaReader:
+    """A member of a consumer group, which passes the records of its partitions to an `Importer`.
+
+    After any failure it leaves the group and joins it again, which loads the offsets from the database.
+    """
+
+    def __init__(self, settings: KafkaSettings, importer: Importer, clock: Clock) -> None:
+        self.task_name = f"Consumer {importer.group}"
+        self._config = _config(settings)
+        self._group_id = f"{settings.namespace}.{importer.group}"
+        self._importer = importer
+        self._clock = clock
+        self._admin = AdminClient(self._config)
+        self._consumer: AIOConsumer | None = None
+        self._topic_id = ""
+        self._batch: list[Message] = []
+        # The partitions whose end has not been reached. The lag keeps growing until there are none.
+        self._behind: set[int] = set()
+
+    async def run(self) -> None:
+        """Import the topic until cancelled."""
+        self._report_lag(0)
+        fields, retry = {"group": self._importer.group}, self._importer.redelivery.run_once
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(retry_forever(self._run_once, self._clock, "importing", fields))
+                tasks.create_task(retry_forever(retry, self._clock, "retrying messages", fields))
+        finally:
+            await self._leave()
+
+    async def _run_once(self) -> None:
+        try:
+            await self._step(self._consumer or await self._join())
+        except (KafkaException, AlreadyConsumedError, UnavailableError, InDoubtError) as error:
+            await self._leave()
+            raise UnavailableError(repr(error)) from error
+
+    async def _join(self) -> AIOConsumer:
+        topic = await self._describe()
+        self._topic_id, self._behind = str(topic.topic_id), {partition.id for partition in topic.partitions}
+        await self._importer.open(self._topic_id, partial(self._find_start, topic))
+        await self._importer.check()
+        self._consumer = AIOConsumer({**self._config, **CONSUMER_CONFIG, "group.id": self._group_id})
+        await self._consumer.subscribe([self._importer.topic], on_assign=self._on_assign, on_revoke=self._on_revoke)
+        return self._consumer
+
+    async def _leave(self) -> None:
+        consumer, self._consumer = self._consumer, None
+        if consumer is not None:
+            await consumer.close()
+
+    async def _on_assign(self, consumer: AIOConsumer, partitions: list[TopicPartition]) -> None:
+        offsets = await self._importer.load_offsets([item.partition for item in partitions])
+        self._behind = set(offsets)
+        await consumer.assign([TopicPartition(self._importer.topic, *item) for item in offsets.items()])
+
+    async def _on_revoke(self, consumer: AIOConsumer, partitions: list[TopicPartition]) -> None:
+        self._batch.clear()
+        self._importer.forget_offsets()
+
+    async def _step(self, consumer: AIOConsumer) -> None:
+        self._batch = []
+        while len(self._batch) < BATCH_SIZE_MAX:
+            if (message := await consumer.poll(0 if self._batch else POLL_SECONDS)) is None:
+                break
+            self._batch.append(message)
+        # Only now is it certain that the records are from the topic to which the offsets belong.
+        if str((await self._describe()).topic_id) != self._topic_id:
+            raise UnavailableError(f"the Kafka topic {self._importer.topic} was recreated")
+        await self._importer.check()
+        if times := [time for message in self._batch if (time := message.timestamp()[1]) > 0]:
+            self._report_lag(max(0, self._clock.unix_ms() - min(times)) / 1000)
+        for message in self._batch:
+            await self._handle(consumer, message)
+        if not self._behind:
+            self._report_lag(0)
+
+    async def _handle(self, consumer: AIOConsumer, message: Any) -> None:
+        partition, error = message.partition(), message.error()
+        if error is None:
+            self._behind.add(partition)
+            await self._importer.handle(partition, message.offset(), _read_record(message))
+            await consumer.store_offsets(message)
+        elif error.name() == "_PARTITION_EOF":
+            self._behind.discard(partition)
+            await self._importer.advance(partition, message.offset())
+        else:
+            if error.name() == "_AUTO_OFFSET_RESET":
+                position = TopicPartition(self._importer.topic, partition)
+                first, end = await consumer.get_watermark_offsets(position, timeout=REQUEST_TIMEOUT_SECONDS)
+                await self._importer.skip_lost(partition, first, end)
+            raise KafkaException(error)
+
+    async def _describe(self) -> TopicDescription:
+        self._admin.poll(0)  # Writes the client's log entries, which say why a connection fails.
+        topics = TopicCollection([self._importer.topic])
+        (future,) = self._admin.describe_topics(topics, request_timeout=REQUEST_TIMEOUT_SECONDS).values()
+        return await asyncio.wrap_future(future)
+
+    async def _find_start(self, topic: TopicDescription) -> Mapping[int, int]:
+        start = OffsetSpec.latest() if self._importer.skip_existing else OffsetSpec.earliest()
+        futures = self._admin.list_offsets(
+            {TopicPartition(topic.name, partition.id): start for partition in topic.partitions},
+            isolation_level=IsolationLevel.READ_COMMITTED,
+            request_timeout=REQUEST_TIMEOUT_SECONDS,
+        )
+        return {item.partition: (await asyncio.wrap_future(future)).offset for item, future in futures.items()}
+
+    def _report_lag(self, seconds: float) -> None:
+        lag_registry.report_lag(f"consumer {self._importer.group}", seconds, self._clock)
+
+
+def _read_record(message: Message) -> KafkaRecord:
+    try:
+        return KafkaRecord(message.key(), message.value(), dict(message.headers() or ()))
+    except (UnicodeDecodeError, SystemError):  # The client's C code reports the first as the second.
+        return KafkaRecord(message.key(), message.value(), None)

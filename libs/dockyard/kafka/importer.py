@@ -1,0 +1,201 @@
+"""The database side of an import: offsets, handlers and dead letters. It does not need a Kafka client.
+
+The offsets are rows of the inbox, and commit together with the handler's writes. A row holds the next offset to read.
+Its stream has the topic's id, because the offsets of a deleted topic mean nothing in a new one of the same name.
+"""
+
+import hashlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from dockyard.core.context import ServiceContext
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.connection import Connection
+from dockyard.errors import InvalidRequestError, UnavailableError, UnknownContractError
+from dockyard.execution.barrier import FirstAttemptVerdict
+from dockyard.execution.fingerprints import Fingerprint
+from dockyard.execution.signatures import name_of
+from dockyard.execution.watchdog import HandlerCall, run_handler
+from dockyard.kafka.records import ANY_TYPE, PROBLEM, KafkaMessage, KafkaRecord, to_delivery, to_message
+from dockyard.messaging.consumer import LOCK_TIMEOUT_MS
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
+from dockyard.messaging.redelivery import AfterCommit, RedeliveryWorker
+from dockyard.messaging.retry_queue import RetryQueue
+from dockyard.messaging.tracing import process_spans
+from dockyard.participant.commands import key_claim_request
+from dockyard.participant.retention import start_key_purge
+from dockyard.payloads import Codec, describe_exception
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.logs import get_logger
+from dockyard.transaction import Transaction
+
+# With this many failed messages the import pauses. A wrong handler would otherwise copy the topic into the database.
+FAILED_MESSAGES_MAX = 10_000
+# The subject of the dead letter that pauses the import of a recreated topic.
+RECREATED = "the topic was recreated"
+
+MessageHandler = Callable[[Transaction, KafkaMessage[Any]], Awaitable[None]]
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class ImportHandler:
+    """A handler with the arguments of `KafkaBridge.subscribe`."""
+
+    function: MessageHandler
+    codec: Codec[Any]
+    skip_existing: bool
+    timeout_seconds: float | None
+
+
+class Importer:
+    """One replica's import of a Kafka topic. `handlers` has its handlers by event type.
+
+    A method that moves an offset raises `AlreadyConsumedError` if the stored one is not the one that this replica has
+    loaded or written last. That fences a partition's former owner.
+    """
+
+    def __init__(self, context: ServiceContext, topic: str, handlers: Mapping[str, ImportHandler]) -> None:
+        self.topic = topic
+        self.group = f"{context.name}-from-{topic}"
+        self.skip_existing = any(handler.skip_existing for handler in handlers.values())
+        self._context = context
+        self._handlers = handlers
+        self._topic_id = ""
+        self._offsets: dict[str, int] = {}
+        self.redelivery = RedeliveryWorker(context.database, self.group, self._apply, context.clock, is_grouped=False)
+        context.get(start_key_purge)
+
+    async def open(self, topic_id: str, find_start: Callable[[], Awaitable[Mapping[int, int]]]) -> None:
+        """Select the topic with this id. If it is the first, store the offsets by partition from `find_start`."""
+        self._topic_id, self._offsets = topic_id, {}
+        async with self._context.database.read() as connection:
+            known_ids = {stream.split(":")[1] for stream in await Inbox(connection, self.group).list_streams()}
+        if topic_id in known_ids:
+            return
+        start = {0: 0} if known_ids else await find_start()
+        offsets = {self._stream(partition): offset for partition, offset in start.items()}
+        async with self._context.database.transaction() as connection:
+            if await Inbox(connection, self.group).create_offsets(offsets) and known_ids:
+                problem = (
+                    f"the Kafka topic {self.topic} has the new id {topic_id}, so unread records of the old one may be"
+                    " lost; the import is paused: skip this dead letter to import the new topic from its start"
+                )
+                await self._report(connection, self._stream(0), RECREATED, problem)
+
+    async def load_offsets(self, partitions: Sequence[int]) -> dict[int, int]:
+        """Return the next offset to read in each partition. A partition that was added later starts at 0."""
+        streams = {partition: self._stream(partition) for partition in partitions}
+        async with self._context.database.read() as connection:
+            self._offsets = await Inbox(connection, self.group).load_offsets(list(streams.values()))
+        return {partition: self._offsets[stream] for partition, stream in streams.items()}
+
+    def forget_offsets(self) -> None:
+        """Give up all partitions."""
+        self._offsets = {}
+
+    async def check(self) -> None:
+        """Raise `UnavailableError` if the import must pause, or `AlreadyConsumedError` if its offsets have changed."""
+        async with self._context.database.read() as connection:
+            queue = RetryQueue(connection, self.group)
+            dead_lettered, deferred, _ = await queue.count()
+            if dead_lettered + deferred >= FAILED_MESSAGES_MAX or await queue.find_blocked_subjects([RECREATED]):
+                raise UnavailableError(f"the import of {self.topic} is paused: retry or skip its dead letters")
+            if not await Inbox(connection, self.group).has_offsets(self._offsets):
+                raise AlreadyConsumedError
+
+    async def handle(self, partition: int, offset: int, record: KafkaRecord) -> None:
+        """Run a record's handler or queue the record for a retry, and move the offset past it."""
+        stream = self._stream(partition)
+        delivery = to_delivery(record, self.topic, stream, offset)
+        if delivery.type not in {*self._handlers, PROBLEM} and ANY_TYPE in self._handlers:
+            delivery = msgspec.structs.replace(delivery, type=ANY_TYPE)
+        if offset < self._offsets[stream] or delivery.type not in {*self._handlers, ANY_TYPE, PROBLEM}:
+            await self.advance(partition, delivery.number)
+            return
+        try:
+            with process_spans(self.group, [delivery]) as (delivery,):
+                async with self._moving(stream, delivery.number) as connection:
+                    if await RetryQueue(connection, self.group).find_blocked_subjects([delivery.subject]):
+                        raise UnavailableError("blocked by an earlier deferred message with the same key")
+                    after_commit = await self._apply(connection, [delivery])
+        except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
+            # If the offset has moved or the database is unavailable, this fails too.
+            async with self._moving(stream, delivery.number) as connection:
+                await RetryQueue(connection, self.group).add([delivery], describe_exception(error))
+            after_commit = self.redelivery.wake
+        after_commit()
+
+    async def advance(self, partition: int, offset: int) -> None:
+        """Move an offset past records that need no handler, such as aborted ones and the markers of transactions."""
+        if offset > self._offsets[stream := self._stream(partition)]:
+            async with self._moving(stream, offset):
+                pass
+
+    async def skip_lost(self, partition: int, first: int, end: int) -> None:
+        """Move an offset into the range that Kafka still has, and record the loss as a dead letter."""
+        stream = self._stream(partition)
+        old_offset = self._offsets[stream]
+        if (offset := min(max(old_offset, first), end)) != old_offset:
+            problem = (
+                f"partition {partition} of the Kafka topic {self.topic} has lost records: the import was at offset"
+                f" {old_offset}, and continues at {offset}; check the topic's retention, then skip this dead letter"
+            )
+            async with self._moving(stream, offset) as connection:
+                await self._report(connection, stream, stream, problem)
+
+    def _stream(self, partition: int) -> str:
+        return f"kafka/{self.topic}:{self._topic_id}:{partition}"
+
+    @asynccontextmanager
+    async def _moving(self, stream: str, offset: int) -> AsyncIterator[Connection]:
+        """Open a transaction that moves an offset from its expected value."""
+        async with self._context.database.transaction() as connection:
+            if not await Inbox(connection, self.group).advance({stream: offset}, self._offsets, LOCK_TIMEOUT_MS):
+                raise AlreadyConsumedError
+            yield connection
+        self._offsets[stream] = offset
+
+    async def _report(self, connection: Connection, stream: str, subject: str, problem: str) -> None:
+        placeholder = DeliveredEvent("", self.topic, PROBLEM, "", subject, "", "", problem.encode(), stream, 0)
+        await RetryQueue(connection, self.group).add([placeholder], problem, dead_lettered=True)
+        log.error("import from Kafka has missed records", extra={"group": self.group, "problem": problem})
+
+    async def _apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
+        (delivery,) = deliveries
+        delivery.span.update_name(f"process {self.topic}")
+        delivery.span.set_attribute(names.MESSAGING_SYSTEM, "kafka")
+        if delivery.type == PROBLEM:
+            raise InvalidRequestError(delivery.data.decode())
+        if (handler := self._handlers.get(delivery.type)) is None:
+            raise UnknownContractError(f"this release has no handler for the event type {delivery.type} of the topic")
+        unit = UnitOfWork(self._context, connection)
+        if not await self._is_duplicate(connection, delivery):
+            work = partial(_decode_and_call, handler, unit, delivery)
+            call = HandlerCall(name_of(handler.function), work, handler.timeout_seconds)
+            await run_handler(self._context.settings, connection, call)
+        unit.after_commit(metrics.EVENTS_CONSUMED.labels(self.group, self.topic).inc)
+        return unit.notify_committed
+
+    async def _is_duplicate(self, connection: Connection, delivery: DeliveredEvent) -> bool:
+        """Claim a CloudEvent as an idempotency key, because a producer that restarts may write it a second time."""
+        if not delivery.source:
+            return False
+        identity = msgspec.json.encode([self.group, delivery.source, delivery.id, delivery.type, delivery.data])
+        request = key_claim_request(hashlib.sha256(identity).hexdigest(), "kafka-import", Fingerprint())
+        (verdict,) = await self._context.safeguards.barrier(connection).claim([request])
+        return not isinstance(verdict, FirstAttemptVerdict)
+
+
+async def _decode_and_call(handler: ImportHandler, unit: UnitOfWork, delivery: DeliveredEvent) -> None:
+    message = to_message(delivery, handler.codec.decode(delivery.data))
+    await handler.function(Transaction(unit, delivery.subject, traceparent=delivery.traceparent), message)
+    await unit.connection.end_session()
+    await unit.flush()
