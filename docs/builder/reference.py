@@ -16,7 +16,7 @@ from typer.core import TyperGroup
 
 from dockyard.http.problem_types import PROBLEM_TYPES
 from dockyard.telemetry import metrics
-from dockyard_cli.asyncapi.document import ENVELOPE, build_document, describe_service, import_service
+from dockyard_cli.asyncapi.document import ENVELOPE, build_document, describe_service
 from dockyard_cli.cli import load_all_commands
 from dockyard_cli.commands.table import BUILTIN_COMMANDS
 from dockyard_cli.options_and_output import exit_codes_help
@@ -29,7 +29,7 @@ FRAMEWORK_PROBLEMS = dict(PROBLEM_TYPES)
 def generate(root: Path, pages: Path) -> dict[str, str]:
     """Write the shop's AsyncAPI document into `pages`, and return the Markdown of each generated section by name."""
     system = System.find(root)
-    services = [import_service(system, name) for name in system.services]
+    services = [system.import_service(name) for name in system.services]
     document = build_document(system.name, map(describe_service, services))
     (pages / "reference").mkdir(parents=True, exist_ok=True)
     (pages / "reference/asyncapi.json").write_text(json.dumps(document, indent=2) + "\n")

@@ -4,14 +4,17 @@ import gc
 import sys
 from importlib.util import find_spec
 
+from dockyard.runtime.service_module import find_service_module
+
 # Imports create many objects and almost no garbage. The service sets its own thresholds once it is ready.
 STARTUP_GC_THRESHOLD = 1_000_000
 
 
 def main() -> int:
-    """Run or migrate the service that the module `PACKAGE.main` declares, and return the exit code."""
+    """Run or migrate the service that `PACKAGE.main` or a plain module declares, and return the exit code."""
     package = sys.argv[1] if len(sys.argv) > 1 else ""
-    if not package.isidentifier() or find_spec(package) is None or find_spec(f"{package}.main") is None:
+    parts = package.split(".")
+    if not (all(map(str.isidentifier, parts)) and find_spec(parts[0]) and find_spec(find_service_module(package))):
         sys.stderr.write("usage: python -m dockyard PACKAGE [migrate | revision MESSAGE] (it runs PACKAGE.main)\n")
         return 2
     gc.set_threshold(STARTUP_GC_THRESHOLD)

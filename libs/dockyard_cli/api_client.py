@@ -92,7 +92,9 @@ def find_platform_at(home: Path, address: str) -> PlatformEndpoints | None:
         return deployment if listener in map(_parse_listener, [*addresses, *deployment.urls.values()]) else None
     platform = LocalPlatform.open(home)
     running = [process for name, process in platform.processes.items() if name in platform.state.running]
-    listeners = {(host, port) for process in running for port in process.ports for host in (HOST, "localhost")}
+    ports = [port for process in running for port in process.ports]
+    ports += [platform.services[name].admin_http_port for name in platform.state.excepted]
+    listeners = {(host, port) for port in ports for host in (HOST, "localhost")}
     return platform if listener in listeners and platform.is_up() else None
 
 

@@ -89,6 +89,7 @@ class SecretsDirectory:
     """
 
     def __init__(self, directory: Path, system: System) -> None:
+        system.check_none_is_embedded()
         self._system = system
         self._directory = directory
 

@@ -15,7 +15,9 @@ from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
+import dockyard
 from dockyard.errors import InvalidRequestError
+from dockyard.runtime.service_module import find_service_module
 from dockyard_cli.plugins import Plugin
 
 T = TypeVar("T")
@@ -80,7 +82,7 @@ class ServiceSpec:
 
     Attributes:
         name: The service's name.
-        package: The package whose module `main` declares the service.
+        package: The package whose module `main` declares the service, or the module that does.
         http_port: The port of the public REST API.
         admin_http_port: The port of the admin REST API and the metrics.
         grpc_port: The port of the gRPC API, or 0 if there is none.
@@ -91,6 +93,7 @@ class ServiceSpec:
         external_peers: The addresses of its peers outside the system, by name.
         environ: Default values of environment variables, including those of settings.
         deploy: Its options for the generated deployment files.
+        is_embedded: True if it runs inside an application that the user starts, on that application's database.
     """
 
     name: str
@@ -105,6 +108,7 @@ class ServiceSpec:
     external_peers: Mapping[str, str] = field(default_factory=dict)
     environ: Mapping[str, str] = field(default_factory=dict)
     deploy: ServiceDeployOptions = field(default_factory=ServiceDeployOptions)
+    is_embedded: bool = False
 
     @property
     def host_name(self) -> str:
@@ -156,6 +160,12 @@ class ServiceSpec:
         """All enabled ports of the service, public, admin and internal, each mapped to a label."""
         return {**self.public_ports, **self.admin_ports, **self.internal_ports}
 
+    @property
+    def start_hint(self) -> str:
+        """The instruction for starting the service by hand."""
+        command = "YOUR_SERVER_COMMAND" if self.is_embedded else f"python -m dockyard {self.package}"
+        return f'start {self.name} yourself, in another terminal: (eval "$(dockyard env {self.name})"; {command})'
+
     def _label_ports(self, ports: Mapping[int, str]) -> Mapping[int, str]:
         return {port: f"{self.name} {purpose}" for port, purpose in ports.items() if port}
 
@@ -167,10 +177,10 @@ class ServiceSpec:
         }
 
     def with_port_offset(self, offset: int) -> "ServiceSpec":
-        """Return a copy with `offset` added to every enabled port."""
+        """Return a copy with `offset` added to every enabled port, except an application's own."""
         return replace(
             self,
-            http_port=self.http_port + offset,
+            http_port=self.http_port if self.is_embedded else self.http_port + offset,
             admin_http_port=self.admin_http_port + offset,
             grpc_port=self.grpc_port and self.grpc_port + offset,
             internal_grpc_port=self.internal_grpc_port and self.internal_grpc_port + offset,
@@ -188,7 +198,9 @@ class System:
       accepts commands only from the services that list it here.
     - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
     - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`.
-    - `package`: The package whose module `main` declares the service. Defaults to the service's name.
+    - `package`: The package whose module `main` declares the service, or the module that does, such as `app.sagas`.
+      Defaults to the service's name.
+    - `embedded`: `true` if the service runs inside an application that you start yourself, on the port `port`.
     - `port`: The port of the REST API. Defaults to 8201, 8202 and so on. The admin API listens on this port plus 20,
       gRPC on this port plus 1000, and gRPC for other services on this port plus 1010.
     - `grpc`, `redis`: `false` if the service has no gRPC API, or needs no Redis.
@@ -248,6 +260,19 @@ class System:
         except ValueError as error:
             raise SystemFileError(f"{path}: {error}") from None
 
+    @property
+    def standalone_names(self) -> tuple[str, ...]:
+        """The names of the services that are not embedded, for which a platform provides databases and processes."""
+        return tuple(name for name, service in self.services.items() if not service.is_embedded)
+
+    def check_none_is_embedded(self) -> None:
+        """Raise `SystemFileError` if the system has a service that generated files and secrets cannot deploy."""
+        if embedded := self.services.keys() - self.standalone_names:
+            raise SystemFileError(
+                f"{min(embedded)} is embedded, so Dockyard cannot generate this system's deployment: add the settings "
+                "in docs/how-to/add-to-an-existing-app.md to the application's own deployment"
+            )
+
     def services_at(self, port_offset: int) -> Mapping[str, ServiceSpec]:
         """Return the services by name, with `port_offset` added to every port."""
         return {name: service.with_port_offset(port_offset) for name, service in self.services.items()}
@@ -296,6 +321,27 @@ class System:
                 "create it, or correct its name or `sources`"
             ) from None
 
+    def import_service(self, name: str) -> "dockyard.Service[Any]":
+        """Import one of the system's services.
+
+        Raises:
+            SystemFileError: If its module is missing, declares no service, or disagrees with `dockyard.toml`.
+        """
+        spec = self.services[name]
+        self.import_module(spec.package)
+        module = find_service_module(spec.package)
+        service = getattr(self.import_module(module), "service", None)
+        if not isinstance(service, dockyard.Service):
+            raise SystemFileError(f"the module {module} must assign a `dockyard.Service` to `service`")
+        if service.name != name:
+            raise SystemFileError(f"{module} calls its service {service.name}, but {FILE_NAME} says {name}: rename one")
+        if service.process.is_embedded != spec.is_embedded:
+            raise SystemFileError(
+                f"{module} and {FILE_NAME} disagree about whether {name} is embedded: set both `embedded=True` in "
+                f"`Service` and `embedded = true` in [services.{name}], or neither"
+            )
+        return service
+
     def load_plugin(self) -> Plugin:
         """Import the system's plugin, or return an empty one if it has none.
 
@@ -333,6 +379,7 @@ class _ServiceTable(msgspec.Struct):
     http_peers: tuple[str, ...] = ()
     external_peers: dict[str, str] = {}
     package: str = ""
+    embedded: bool = False
     port: Annotated[int, msgspec.Meta(ge=1024, le=14_000)] | None = None
     grpc: bool = True
     redis: bool = True
@@ -409,6 +456,8 @@ def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
     _check_name(name, f"[services.{name}]")
     if name in RESERVED_NAMES:
         raise ValueError(f"[services.{name}]: the names {', '.join(RESERVED_NAMES)} are reserved: choose another")
+    if table.embedded and table.port is None:
+        raise ValueError(f"[services.{name}]: an embedded service needs `port`: set it to the application's own port")
     service = ServiceSpec(
         name=name,
         package=table.package or name,
@@ -421,6 +470,7 @@ def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
         http_peers=table.http_peers,
         external_peers=table.external_peers,
         deploy=_convert(table.deploy, ServiceDeployOptions, f"[services.{name}.deploy]: "),
+        is_embedded=table.embedded,
     )
     return replace(service, environ=table.environment | service.to_environ(table.settings))
 

@@ -136,8 +136,9 @@ SLOW_STAGES = (
     ),
     Stage(
         "examples",
-        "The travel example, and a generated project's README and how-to guide, from the wheel",
-        f"make wheel-environment && {PYTEST} tests/examples/travel_checks.py tests/examples/generator_checks.py",
+        "The travel example and a generated project, from the wheel, and the CLI with an existing application",
+        f"make wheel-environment && {PYTEST} tests/examples/travel_checks.py tests/examples/generator_checks.py"
+        " tests/examples/existing_app_checks.py",
     ),
     Stage("tutorial", "The tutorial, in an empty directory", f"{PYTEST} tests/examples/tutorial_checks.py"),
     Stage(

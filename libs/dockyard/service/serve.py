@@ -35,6 +35,7 @@ from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, as
 from dockyard.runtime.certificates import get_certificate_store
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.memory_budget import MIB
+from dockyard.runtime.service_module import find_service_module
 from dockyard.runtime.settings import (
     DatabaseSettings,
     InvalidSettingsError,
@@ -133,8 +134,8 @@ def exit_if_run_directly(name: str) -> None:
 
 
 def load_definition(package: str) -> ServiceDefinition[Any]:
-    """Import the module `main` of a package, and return the definition of the service that it declares."""
-    module = import_module(f"{package}.main")
+    """Import a package's module `main`, or a plain module, and return the definition of the service in it."""
+    module = import_module(find_service_module(package))
     definition: ServiceDefinition[Any] = module.service.process
     return definition
 

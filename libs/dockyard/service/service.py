@@ -909,7 +909,8 @@ class Service(Generic[S]):
         self, settings: S, safeguards: SafeguardFactories = ALL_SAFEGUARDS
     ) -> AsyncIterator[ServiceComponents]:
         async with self._open(settings, SystemClock(), safeguards) as context:
-            await warn_about_excess_privileges(context.database)
+            if not self._is_embedded:  # The roles of an application's database are its own choice.
+                await warn_about_excess_privileges(context.database)
 
             def release_waiters() -> None:
                 for hook in context.shutdown_hooks:

@@ -33,6 +33,7 @@ TIMEOUT_SECONDS = 90.0
 LATE_CRASH_SECONDS = 10.0
 # The identity with which tests send commands to participants. No service can have this name.
 TEST_CALLER = "dockyard-testing"
+EMBEDDED_REMEDY = "so `system` does not run it: test the application with its own test client"
 TEST_SETTINGS = {
     # Tests sign their tokens with the development key, even if the system is configured with an identity provider.
     "auth_issuer": "",
@@ -46,7 +47,8 @@ TEST_SETTINGS = {
 class RunningSystem:
     """The services of a `dockyard.toml`, running with their own PostgreSQL and Redis. The fixture `system` provides it.
 
-    A service that exits is restarted at once. Every wait ends after 90 seconds, and then fails the test.
+    A service that exits is restarted at once. Every wait ends after 90 seconds, and then fails the test. Embedded
+    services are left out.
 
     Attributes:
         platform: The `dockyard_cli.LocalPlatform`, for addresses, database URLs and further kinds of restart.
@@ -126,7 +128,7 @@ class RunningSystem:
 
     def start_stopped_services(self) -> None:
         """Start the services that `stop` has stopped. The fixture calls this before each test."""
-        for service in self._description.services:
+        for service in self._description.standalone_names:
             if self.platform.process_state(service).phase == "stopped":
                 self.restart(service)
 
@@ -216,6 +218,8 @@ class RunningSystem:
             raise ValueError(
                 f"there is no service named {service}: choose from {', '.join(self._description.services)}"
             )
+        if self._description.services[service].is_embedded:
+            raise ValueError(f"{service} is embedded, {EMBEDDED_REMEDY}")
         return service
 
 
@@ -236,8 +240,10 @@ def _run(coroutine: Coroutine[Any, Any, T]) -> T:
 @contextmanager
 def run_system(description: System) -> Iterator[RunningSystem]:
     """Run a system in a temporary directory, with the settings for tests, for the duration of a `with` block."""
-    options = PlatformOptions(system=description, fast_restarts=True, extra_caller=TEST_CALLER)
-    for service in description.services:
+    if not (names := description.standalone_names):
+        raise ValueError(f"every service is embedded, {EMBEDDED_REMEDY}")
+    options = PlatformOptions(system=description, services=names, fast_restarts=True, extra_caller=TEST_CALLER)
+    for service in names:
         options = options.with_settings(service, **TEST_SETTINGS)
     with temporary_platform(options) as platform, ExitStack() as stack:
         yield RunningSystem(description, platform, stack)

@@ -58,18 +58,9 @@ def describe_system(system: System) -> dict[str, Any]:
         return build_document(system.name, processes.map(partial(_import_and_describe, system), system.services))
 
 
-def import_service(system: System, name: str) -> Service[Any]:
-    """Import one of a system's services. Raises `SystemFileError` if its package declares none."""
-    module = f"{system.services[name].package}.main"
-    service = getattr(system.import_module(module), "service", None)
-    if not isinstance(service, Service):
-        raise SystemFileError(f"the module {module} must assign a `dockyard.Service` to `service`")
-    return service
-
-
 def _import_and_describe(system: System, name: str) -> ServiceEvents:
     with redirect_stdout(sys.stderr):
-        return describe_service(import_service(system, name))
+        return describe_service(system.import_service(name))
 
 
 def describe_service(service: Service[Any]) -> ServiceEvents:

@@ -6,7 +6,6 @@ import sys
 import msgspec
 
 from dockyard.errors import StartupError
-from dockyard_cli.asyncapi.document import import_service
 from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
 from dockyard_cli.check.findings import CheckFinding
 from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
@@ -18,7 +17,7 @@ from dockyard_cli.system import SystemFileError
 
 def _inspect(task: InspectionTask) -> InspectionReport:
     try:
-        service = import_service(task.system, task.service)
+        service = task.system.import_service(task.service)
     except SystemFileError as error:
         sys.exit(str(error))
     except Exception as error:  # noqa: BLE001  (the service's code may raise anything)

@@ -85,7 +85,10 @@ def check(
 
 
 def _inspect_with_databases(system: System) -> SystemInspection:
-    with temporary_platform(PlatformOptions(provision_only=True, migrate=False, system=system)) as platform:
+    if not system.standalone_names:
+        return inspect_system(system, {})
+    options = PlatformOptions(services=system.standalone_names, provision_only=True, migrate=False, system=system)
+    with temporary_platform(options) as platform:
         try:
             return inspect_system(system, platform.database_owner_urls)
         except SystemFileError as error:

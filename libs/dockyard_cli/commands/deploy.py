@@ -130,11 +130,8 @@ def print_redis_users(
 
 
 def _get_redis_rules(system: System, namespace: str, name: str) -> str:
-    # Imported lazily, because it loads the whole framework.
-    from dockyard_cli.asyncapi.document import import_service  # noqa: PLC0415
-
     with redirect_stdout(sys.stderr):  # The service's modules may print.
-        return service_rules(namespace, import_service(system, name))
+        return service_rules(namespace, system.import_service(name))
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:

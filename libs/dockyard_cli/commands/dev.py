@@ -93,7 +93,7 @@ def _build_options(
         PlatformOptions.from_environ(system=system),
         development=True,
         console=True,
-        excepted=(*dict.fromkeys(excepted),),
+        excepted=tuple(name for name in system.standalone_names if name in excepted),
     )
     overrides = parse_settings(settings, system)
     defaults = {"breakpoint_seconds": str(BREAKPOINT_SECONDS)} if excepted else {}
@@ -124,8 +124,9 @@ def env(
 ) -> None:
     """Print the environment variables with which to start a service yourself.
 
-    First run `dockyard dev --except SERVICE`. By default, prints shell commands for `eval`. The output contains the
-    service's local passwords, and stays valid across restarts until dockyard.toml or the ports change.
+    First run `dockyard dev --except SERVICE`, or `dockyard up` if the service is embedded. By default, prints shell
+    commands for `eval`. The output contains the service's local passwords, and stays valid across restarts until
+    dockyard.toml or the ports change.
     """
     if dotenv and as_json:
         raise typer.BadParameter("pass only one of --dotenv and --json")

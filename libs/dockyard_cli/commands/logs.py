@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.local import logfiles
+from dockyard_cli.local import logfiles, state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.service_config import service_name
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_stderr, print_wrapped
@@ -78,6 +78,8 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
             f"there are no logs in {home}: check --home, or start the platform with `dockyard up`"
         )
     for name in names:
+        if name not in available and name in state.load(PlatformHomeDirectory(home)).excepted:
+            raise InvalidRequestError(f"you start {name} yourself, so its log is in the output of your command")
         if name not in available:
             raise InvalidRequestError(
                 f"there is no log named {name!r} in {PlatformHomeDirectory(home).logs}: "

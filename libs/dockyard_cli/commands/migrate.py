@@ -11,7 +11,6 @@ from dockyard.db.schema import merge_heads
 from dockyard.errors import StartupError
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.run_migrations import find_migrations
 from dockyard_cli.local.temp_platform import temporary_platform
 from dockyard_cli.options_and_output import JsonOption, exit_codes_help, print_result, print_stderr
 from dockyard_cli.system import NO_SERVICES, System, SystemFileError
@@ -58,7 +57,7 @@ def merge(service: Annotated[str, typer.Argument(help="Name of the service.")], 
     Run it after a merge in which both sides added a migration. A database that has one of them then gets the other.
     They can run in either order, so check that they do not change the same thing.
     """
-    directory = find_migrations(_find_system(service), service)
+    directory = _find_system(service).import_service(service).migrations
     try:
         path = merge_heads(directory) if directory else None
     except StartupError as error:
@@ -73,4 +72,6 @@ def _find_system(service: str) -> System:
         raise SystemFileError(NO_SERVICES)
     if service not in system.services:
         raise typer.BadParameter(f"unknown service {service}: choose from {', '.join(system.services)}")
+    if system.services[service].is_embedded:
+        raise typer.BadParameter(f"{service} is embedded: use the application's own migration tool, such as `alembic`")
     return system

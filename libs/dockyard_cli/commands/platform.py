@@ -70,10 +70,10 @@ def restart(
             f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(system.services)}"
         )
     if excepted := {*(which or ())} & {*platform.state.excepted}:
-        raise InvalidRequestError(f"you started {', '.join(sorted(excepted))} yourself (--except), so restart it there")
+        raise InvalidRequestError(f"you started {', '.join(sorted(excepted))} yourself, so restart it there")
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
     callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
-    names = which or callers_first[::-1]
+    names = which or [name for name in reversed(callers_first) if name in system.standalone_names]
     urls = {name: get_urls(platform.state, name) for name in names}
     asyncio.run(migrate_all(system, urls, print_progress, instance=platform.home))
     pids = {}
@@ -84,7 +84,7 @@ def restart(
             continue
         print_progress(f"restarting {process}")
         pids[process] = platform.rolling_restart(process)
-    print_result({"home": str(home), "pids": pids}, as_json, lambda: f"restarted {', '.join(pids)}")
+    print_result({"home": str(home), "pids": pids}, as_json, lambda: f"restarted {', '.join(pids) or 'no service'}")
 
 
 def status(home: HomeOption, as_json: JsonOption = False) -> None:

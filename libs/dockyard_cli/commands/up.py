@@ -159,14 +159,14 @@ def parse_settings(items: list[str], system: System) -> dict[str, dict[str, str]
 def _parse_replicas(text: str, system: System) -> dict[str, int]:
     """Parse `--replicas` (such as `trips=3,hotels=2`) into counts by service, or raise `typer.BadParameter`."""
     # Only a gRPC address can list several replicas.
-    replicable = [name for name, service in system.services.items() if service.grpc_port]
+    replicable = [name for name in system.standalone_names if system.services[name].grpc_port]
     counts = {}
     for item in filter(None, text.split(",")):
         name, _, number = item.partition("=")
         if name not in replicable or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
             raise typer.BadParameter(
                 f"{item!r} is not SERVICE=N, with N from 1 to {REPLICAS_MAX} and SERVICE one of "
-                f"{', '.join(replicable)}",
+                f"{', '.join(replicable) or 'the services that are not embedded'}",
                 param_hint="--replicas",
             )
         counts[name] = int(number)
@@ -229,10 +229,11 @@ def _print_started(
                 "admin": with_admin_scheme(process.admin_url),
             }
             for name, process in platform.processes.items()
-            if name in platform.state.running
+            if name in platform.state.running or process.is_embedded
         },
     }
     hints = [resolve_name(seeded_by.next_steps)(platform)] if seeded_by and seeded_by.next_steps else []
+    hints += (PlainTextLine(options.system.services[name].start_hint) for name in options.embedded_names)
     if link := value["console"]:
         hints += map(PlainTextLine, ("", "Open the web console with this link, which signs you in:", str(link)))
     print_result(value, as_json, lambda: Group(_urls_table(value), *map(PlainTextLine, _token_notes(options)), *hints))

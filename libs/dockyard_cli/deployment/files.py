@@ -17,6 +17,7 @@ def find_changes(system: System) -> Changes:
     Raises:
         SystemFileError: If the system has no Dockerfile or cannot be deployed, or a hand-written file is in the way.
     """
+    system.check_none_is_embedded()
     if not Path(system.root, system.deploy.dockerfile).is_file():
         raise SystemFileError(
             f"{system.root} has no {system.deploy.dockerfile}: set `dockerfile` in the table [deploy] of {FILE_NAME}, "

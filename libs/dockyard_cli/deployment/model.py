@@ -251,6 +251,7 @@ class Deployment:
 
 
 def _check_deployable(system: System) -> None:
+    system.check_none_is_embedded()
     taken = YAML_KEYWORDS | {f"{spec.host_name}-{end}" for spec in system.services.values() for end in HOST_SUFFIXES}
     for spec in system.services.values():
         where = f"{FILE_NAME}: [services.{spec.name}]"

@@ -50,7 +50,7 @@ class DevelopmentSession:
         self._system = options.system
         self._output = output
         self._seed = seed
-        self._managed = [name for name in options.service_names if name not in options.excepted]
+        self._managed = options.managed_names
         self._reported: dict[str, RecordedProcessState] = {}
         self._applied_migrations: dict[str, set[Path]] = {}
         self._has_seeded = False
@@ -162,9 +162,8 @@ class DevelopmentSession:
     def _prepare_excepted(self) -> None:
         for name in self._options.excepted:
             self._migrate_excepted(name)
-            command = f'eval "$(dockyard env {name})"; python -m dockyard {self._system.services[name].package}'
-            fields = {"event": "excepted", "process": name}
-            self._output.report(f"start {name} yourself, in another terminal: ({command})", fields=fields)
+        for name in self._platform.state.excepted:
+            self._output.report(self._system.services[name].start_hint, fields={"event": "excepted", "process": name})
 
     def _migrate_excepted(self, name: str) -> None:
         migrations = list_migrations(name, self._system)
@@ -201,7 +200,7 @@ class DevelopmentSession:
     def _seed_once_serving(self) -> None:
         if self._has_seeded or any(self._reported[name].phase != "ready" for name in self._managed):
             return
-        if not all(_is_listening(self._platform.services[name].http_port) for name in self._options.excepted):
+        if not all(_is_listening(self._platform.services[name].http_port) for name in self._platform.state.excepted):
             return
         self._has_seeded = True
         try:

@@ -41,6 +41,7 @@ class PlatformOptions:
         development: For `dockyard dev`: each service migrates its own database and records the files that it imports.
             The startup does not wait for the services, and one that fails to start stays down until it is restarted.
         excepted: The services that the user starts. They get a database, secrets and an address, but no process.
+            An embedded service need not be listed. It gets no database either.
         environ: Extra environment variables by service.
         environ_once: Like `environ`, but only for the first start, not for restarts.
         entry_points: By service, a module and its arguments. The service then starts with
@@ -99,6 +100,22 @@ class PlatformOptions:
     def service_names(self) -> tuple[str, ...]:
         """The names of the services to run, including the excepted ones."""
         return self.services or tuple(self.system.services)
+
+    @property
+    def embedded_names(self) -> tuple[str, ...]:
+        """The names of the embedded services among `service_names`."""
+        return tuple(name for name in self.service_names if self.system.services[name].is_embedded)
+
+    @property
+    def managed_names(self) -> tuple[str, ...]:
+        """The names of the services that the supervisor starts."""
+        return tuple(name for name in self.service_names if name not in (*self.excepted, *self.embedded_names))
+
+    def get_database_url(self, name: str) -> str:
+        """Return the database URL that the user has set for an embedded service, or an empty string."""
+        service = self.system.services[name]
+        environ = {**service.environ, **os.environ, **self.environ.get(name, {})}
+        return environ.get(f"{service.env_prefix}DATABASE_URL", "")
 
     def with_settings(self, service: str, /, **settings: object) -> "PlatformOptions":
         """Return a copy in which a service has the given settings, such as `log_level="DEBUG"`."""

@@ -48,8 +48,9 @@ def _ignore(_: str) -> None:
     """Discard a progress message. This is the default callback when the caller wants no progress output."""
 
 
-def _list_calls(system: System) -> list[tuple[str, frozenset[str]]]:
-    return [(name, frozenset((*service.peers, *service.http_peers))) for name, service in system.services.items()]
+def _list_wiring(system: System) -> set[tuple[str, bool, frozenset[str]]]:
+    services = system.services.values()
+    return {(service.name, service.is_embedded, frozenset(service.peers + service.http_peers)) for service in services}
 
 
 class LocalPlatform(TokenSource):
@@ -138,9 +139,14 @@ class LocalPlatform(TokenSource):
                 f"{self._home.path} is already up with port offset {offset}: run `dockyard down` first, "
                 f"or start another instance with --home"
             )
+        for name in options.embedded_names:
+            if options.get_database_url(name) not in ("", self.database_urls.get(name)):
+                raise HostEnvironmentError(
+                    f"{self._home.path} is already up with another database for {name}: run `dockyard down` first"
+                )
         if options.high_availability is not None and not self.state.persistent.cluster_nodes:
             raise HostEnvironmentError(f"{self._home.path} is already up without --ha: choose another with --home")
-        if options.replicas and running != {*process_names(options.service_names, options.replicas)}:
+        if options.replicas and running != {*process_names(options.managed_names, options.replicas)}:
             raise HostEnvironmentError(
                 f"{self._home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
             )
@@ -153,8 +159,8 @@ class LocalPlatform(TokenSource):
         running = self.state.system
         if running is None or running.name != system.name:
             return
-        if changed := {*_list_calls(system)} ^ {*_list_calls(running)}:
-            names = ", ".join(sorted({name for name, _ in changed}))
+        if changed := _list_wiring(system) ^ _list_wiring(running):
+            names = ", ".join(sorted({name for name, *_ in changed}))
             raise HostEnvironmentError(
                 f"dockyard.toml has changed since the platform started (services or peers: {names}): "
                 "run `dockyard down`, and start it again"
@@ -271,10 +277,12 @@ class LocalPlatform(TokenSource):
         Raises:
             NotFoundError: If the instance has no such process.
         """
-        current = self.state.running.get(name)
-        if current is None:
+        current = self.state
+        if name in current.excepted:
+            raise NotFoundError(f"you start {name} yourself, so stop, restart or signal it there")
+        if name not in current.running:
             raise NotFoundError(f"the instance in {self._home.path} has no process named {name}")
-        return current
+        return current.running[name]
 
     def pid(self, name: str) -> int:
         """Return the pid of a local service, or of a server such as PostgreSQL that the supervisor started.

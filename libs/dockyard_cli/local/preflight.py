@@ -1,10 +1,13 @@
 """Steps that run before the services start: generating secrets and checking the servers."""
 
+import re
 import secrets
 from collections.abc import Sequence
 from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
+from dockyard.runtime.settings import DATABASE_URL_PATTERN
+from dockyard.runtime.url_validation import is_parseable_url
 from dockyard_cli.credentials import load_issuer
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import POSTGRES_URL_ENV, PlatformOptions
@@ -59,6 +62,17 @@ def check_topology(
         raise HostEnvironmentError(
             f"{home.path} holds the data of a single PostgreSQL server: for --ha, choose another directory with --home"
         )
+
+
+def check_embedded_databases(options: PlatformOptions) -> None:
+    """Raise `HostEnvironmentError` unless the user has named the database of each embedded service."""
+    for name in options.embedded_names:
+        url = options.get_database_url(name)
+        if not (re.match(DATABASE_URL_PATTERN, url) and is_parseable_url(url)):
+            raise HostEnvironmentError(
+                f"{name} is embedded: set {options.system.services[name].env_prefix}DATABASE_URL to the URL of the "
+                "application's own database, `postgresql://…` or `postgresql+asyncpg://…`"
+            )
 
 
 async def check_redis(url: str, namespace: str) -> None:

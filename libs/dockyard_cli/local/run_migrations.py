@@ -21,17 +21,10 @@ from dockyard_cli.system import System, SystemFileError
 GC_THRESHOLD = 1_000_000
 
 
-def find_migrations(system: System, name: str) -> Path | None:
-    """Import a service and return the directory of its migrations, if it has any."""
-    main = system.import_module(f"{system.services[name].package}.main")
-    directory: Path | None = main.service.migrations
-    return directory
-
-
 def find_database_schema(system: System, name: str, overrides: Mapping[str, str] | None = None) -> str:
     """Import a service and return the `DATABASE_SCHEMA` with which a local instance would start it."""
     spec = system.services[name]
-    settings = system.import_module(f"{spec.package}.main").service.settings_class
+    settings = system.import_service(name).settings_class
     environ = {**spec.environ, **os.environ, **(overrides or {})}
     return environ.get(f"{spec.env_prefix}DATABASE_SCHEMA", str(settings.model_fields["database_schema"].default))
 
@@ -45,7 +38,7 @@ async def migrate_or_exit(
     service's environment.
     """
     try:
-        directory = find_migrations(system, name)
+        directory = system.import_service(name).migrations
     except SystemFileError as error:
         sys.exit(str(error))
     except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
@@ -63,7 +56,7 @@ async def migrate_or_exit(
 async def grant_redis_access_or_exit(system: System, name: str, home: PlatformHomeDirectory) -> None:
     """Give an imported service's Redis user the rules for its topics, or exit with a description of the failure."""
     try:
-        await grant_access(home, name, system.import_module(f"{system.services[name].package}.main").service)
+        await grant_access(home, name, system.import_service(name))
     except HostEnvironmentError as error:
         sys.exit(f"the Redis user of {name} could not be created: {error}")
 

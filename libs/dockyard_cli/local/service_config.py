@@ -59,13 +59,14 @@ def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, int
 def find_free_offset(system: System, start: int, ignored: Collection[str] = ()) -> int:
     """Return the first offset from `start` that, added to the services' default ports, gives only free ports.
 
-    The ports of the `ignored` services may be in use.
+    The ports of the `ignored` services and of embedded services may be in use.
 
     Raises:
         HostEnvironmentError: If there is no such offset.
     """
     for offset in range(start, FREE_OFFSET_MAX, PORT_OFFSET_STEP):
-        services = [service for name, service in system.services_at(offset).items() if name not in ignored]
+        names = (name for name in system.standalone_names if name not in ignored)
+        services = [system.services[name].with_port_offset(offset) for name in names]
         if all(is_free(port) for service in services for port in service.ports):
             return offset
     raise HostEnvironmentError(

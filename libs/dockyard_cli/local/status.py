@@ -83,13 +83,15 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatusRep
         {
             name: with_admin_scheme(item.admin_url)
             for name, item in platform.processes.items()
-            if _can_respond(state.running.get(name))
+            if _can_respond(state.running.get(name)) or (item.is_embedded and alive)
         }
     )
     processes = tuple(
         _process_status(name, recorded, ports.get(name, ()), health.get(name, ServiceHealthMetrics()), clock)
         for name, recorded in sorted(state.running.items())
     )
+    embedded = [service for service in platform.services.values() if service.is_embedded and alive]
+    processes += tuple(_unmanaged_status(item.name, tuple(item.ports), health[item.name]) for item in embedded)
     servers = {name: "managed" if name in state.running else "external" for name in ("postgres", "redis")}
     cluster = ClusterStatus()
     if alive and state.system and state.persistent.cluster_nodes:
@@ -107,6 +109,7 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatusRep
         problems=(
             *_platform_problems(platform, phase),
             *(problem for item in processes if alive for problem in _process_problems(item)),
+            *(f"{item.name} is not responding: {item.start_hint}" for item in embedded if health[item.name] is None),
             *cluster.problems,
         ),
         cluster=tuple(cluster.members),
@@ -117,21 +120,8 @@ def get_deployment_status(path: Path, deployment: RemoteDeployment) -> PlatformS
     """Return the status of an externally managed deployment, based on its services' metrics."""
     health = _fetch_all_health({name: deployment.admin_urls[name] for name in deployment.services})
     processes = tuple(
-        ProcessStatusReport(
-            name=name,
-            phase="unreachable" if report is None else "ready",
-            pid=None,
-            ports=tuple(filter(None, (deployment.services[name].http_port, deployment.services[name].grpc_port))),
-            uptime_seconds=0.0,
-            restarts=0,
-            last_exit="",
-            cpu_seconds=None,
-            rss_bytes=None,
-            lag_seconds=report.lag_seconds if report else {},
-            parked=report.parked if report else {},
-            breakers=report.breakers if report else {},
-        )
-        for name, report in sorted(health.items())
+        _unmanaged_status(name, tuple(filter(None, (address.http_port, address.grpc_port))), health[name])
+        for name, address in sorted(deployment.services.items())
     )
     return PlatformStatusReport(
         home=str(path),
@@ -144,6 +134,24 @@ def get_deployment_status(path: Path, deployment: RemoteDeployment) -> PlatformS
             *(f"{item.name} is not responding" for item in processes if item.phase == "unreachable"),
             *(problem for item in processes for problem in _lag_problems(item, "see its log")),
         ),
+    )
+
+
+def _unmanaged_status(name: str, ports: tuple[int, ...], health: ServiceHealthMetrics | None) -> ProcessStatusReport:
+    """Return the status of a service that no supervisor runs, so that only its metrics are known."""
+    return ProcessStatusReport(
+        name=name,
+        phase="unreachable" if health is None else "ready",
+        pid=None,
+        ports=ports,
+        uptime_seconds=0.0,
+        restarts=0,
+        last_exit="",
+        cpu_seconds=None,
+        rss_bytes=None,
+        lag_seconds=health.lag_seconds if health else {},
+        parked=health.parked if health else {},
+        breakers=health.breakers if health else {},
     )
 
 

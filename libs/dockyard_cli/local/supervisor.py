@@ -32,7 +32,13 @@ from dockyard_cli.local.migrate import migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
-from dockyard_cli.local.preflight import check_redis, check_topology, with_credentials, with_secrets
+from dockyard_cli.local.preflight import (
+    check_embedded_databases,
+    check_redis,
+    check_topology,
+    with_credentials,
+    with_secrets,
+)
 from dockyard_cli.local.process_monitor import ChildExitWatcher, RestartingProcessMonitor, SupervisedProcessSpec
 from dockyard_cli.local.process_specs import (
     CONSOLE_PORT,
@@ -59,7 +65,12 @@ from dockyard_cli.local.service_config import (
     service_name,
     with_replicas,
 )
-from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
+from dockyard_cli.local.state import (
+    DatabaseUrls,
+    PersistentPortsAndSecrets,
+    RecordedPlatformState,
+    RecordedProcessState,
+)
 
 LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # Interval between attempts to write the state file after a failure.
@@ -97,8 +108,9 @@ class Supervisor:
         self._request_pending = asyncio.Event()
         self._monitors: dict[str, RestartingProcessMonitor] = {}
         self._cluster_stages: list[list[RestartingProcessMonitor]] = []
-        self._managed = [name for name in options.service_names if name not in options.excepted]
-        self._names = process_names(self._managed, options.replicas)
+        self._excepted = [name for name in options.service_names if name not in options.managed_names]
+        self._standalone = tuple(name for name in options.service_names if name not in options.embedded_names)
+        self._names = process_names(options.managed_names, options.replicas)
         self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
         self._environ_once = {name: dict(options.environ_once.get(name, {})) for name in self._names}
         self._state = RecordedPlatformState()
@@ -161,16 +173,19 @@ class Supervisor:
     async def _start(self, group: asyncio.TaskGroup) -> None:
         self._check_home_matches_system()
         check_topology(self._home, self._state.persistent, self._options)
+        check_embedded_databases(self._options)
         offset = self._choose_port_offset()
         services = {name: self._system.services[name].with_port_offset(offset) for name in self._options.service_names}
         persistent = with_credentials(
             self._state.persistent.at_offset(offset), self._system, self._options.extra_caller
         )
         secrets = with_secrets(replace(persistent, replica_ports={}), (), self._system.load_plugin())
-        for name in services:
+        for name in self._standalone:
             check_no_overrides(service_environ(name, self._system, "", "", "", secrets), os.environ)
-        # An excepted service may already be running.
-        reserve_ports({name: services[name] for name in self._managed}, self._reservations)
+        reserve_ports({name: services[name] for name in self._options.managed_names}, self._reservations)
+        # A service that the user starts may already be running. If it is not, no server may take its ports.
+        for port in (port for name in self._excepted for port in services[name].ports):
+            self._reservations.try_reserve(port)
         logfiles.rotate(self._home.logs)
         self._update_state(
             replace(
@@ -180,7 +195,7 @@ class Supervisor:
                 phase="starting",
                 supervisor=identify_process(os.getpid()),
                 otlp_endpoint=self._options.otlp_endpoint,
-                excepted={name: dict(self._options.environ.get(name, {})) for name in self._options.excepted},
+                excepted={name: dict(self._options.environ.get(name, {})) for name in self._excepted},
                 running={},
             )
         )
@@ -190,7 +205,8 @@ class Supervisor:
         await self._prepare_redis_users(group)
         ports = assign_replica_ports(self._names, persistent.replica_ports, self._reservations.reserve_or_pick)
         self._update_state(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
-        await self._provision_databases(tuple(services))
+        urls = await self._provision_databases(self._standalone) if self._standalone else {}
+        self._record_databases(urls)
         if not self._options.provision_only:
             console = self._start_console(group) if self._options.console else None
             await self._start_services(group)
@@ -239,12 +255,13 @@ class Supervisor:
             await asyncio.sleep(0)
         if options.high_availability is not None:
             postgres_url = await self._start_cluster(group, options.high_availability)
-        if not postgres_url or self._simulators_outside_cluster():
+        if (self._standalone and not postgres_url) or self._simulators_outside_cluster():
             config = postgres_config(self._home, persistent, len(self._names))
             postgres_url = postgres_url or config.admin_url
             monitors.append(self._start_monitor(group, postgres_spec(self._home, config, self._report)))
         otlp_endpoint = options.otlp_endpoint
-        if options.store_traces:
+        # A shell that has evaluated `dockyard env` names this instance's own receiver as the collector.
+        if options.store_traces or otlp_endpoint == traces_endpoint(persistent):
             otlp_endpoint = traces_endpoint(persistent)
             monitors.append(self._start_monitor(group, traces_spec(self._home, persistent.traces_port)))
         if self._should_fork():
@@ -266,7 +283,7 @@ class Supervisor:
             self._report("the services share one Redis login, because DOCKYARD_REDIS_URL does not allow ACL SETUSER")
         elif url:
             self._start_task(group, "redis users", self._restore_redis_users)
-        for name in self._options.excepted:
+        for name in self._excepted:
             await redis_users.grant_access(self._home, name, None)
 
     async def _restore_redis_users(self) -> None:
@@ -294,7 +311,7 @@ class Supervisor:
         names = self._options.service_names if self._options.high_availability is not None else ()
         return [name for name in names if self._system.services[name].deploy.simulates]
 
-    async def _provision_databases(self, names: tuple[str, ...]) -> None:
+    async def _provision_databases(self, names: tuple[str, ...]) -> Mapping[str, DatabaseUrls]:
         suffix = (
             f"_{self._state.persistent.port_offset}"
             if self._options.postgres_url and self._state.persistent.port_offset
@@ -328,7 +345,12 @@ class Supervisor:
                 instance=self._home,
                 environ=self._environ,
             )
+        return urls
+
+    def _record_databases(self, urls: Mapping[str, DatabaseUrls]) -> None:
+        """Record the URLs of the provisioned databases, and those that the user has set for embedded services."""
         service_urls = {name: found.service for name, found in urls.items()}
+        service_urls |= {name: self._options.get_database_url(name) for name in self._options.embedded_names}
         owner_urls = {name: found.owner for name, found in urls.items() if found.owner}
         self._update_state(replace(self._state, database_urls=service_urls, database_owner_urls=owner_urls))
 

@@ -1,4 +1,4 @@
-"""Deliberate bugs in joining an application's transaction, for mutation testing."""
+"""Deliberate bugs in embedding a service in an application, for mutation testing."""
 
 from tests.mutants.mutant import Mutant
 
@@ -26,5 +26,12 @@ MUTANTS = (
         "if self._is_partly_rolled_back:",
         "if False:",
         NOT_COMMITTED,
+    ),
+    Mutant(
+        "the platform gives an embedded service a new database, because dockyard.toml does not mark it",
+        "libs/dockyard_cli/system.py",
+        "if service.process.is_embedded != spec.is_embedded:",
+        "if False:",
+        ("tests/unit/cli/test_system.py::test_a_service_that_disagrees_with_the_file_is_refused",),
     ),
 )

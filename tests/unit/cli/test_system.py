@@ -105,3 +105,17 @@ def test_module_without_a_plugin_or_invariants_is_rejected(tmp_path: Path, monke
         load_invariants(system)
     with pytest.raises(SystemFileError, match=r"needs the module a\.main"):
         system.import_module("a.main")
+
+
+def test_a_service_that_disagrees_with_the_file_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "desk_app.py").write_text("import dockyard\nservice = dockyard.Service('desk', embedded=True)")
+    entry = "package = 'desk_app'\nport = 8000\n"
+
+    assert load(tmp_path, f"[services.desk]\n{entry}embedded = true").import_service("desk").name == "desk"
+    with pytest.raises(SystemFileError, match="disagree about whether desk is embedded"):
+        load(tmp_path, f"[services.desk]\n{entry}").import_service("desk")
+    with pytest.raises(SystemFileError, match="calls its service desk"):
+        load(tmp_path, f"[services.other]\n{entry}embedded = true").import_service("other")
+    with pytest.raises(SystemFileError, match="needs `port`"):
+        load(tmp_path, "[services.desk]\nembedded = true")
