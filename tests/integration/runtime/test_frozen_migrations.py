@@ -30,6 +30,7 @@ CHECKSUMS = {
     "libs/dockyard/migrations/versions/v4_saga_versions.py": "6a4c1d5df0b4e1ae",
     "libs/dockyard/migrations/versions/v5_waits.py": "674d4f451c805854",
     "libs/dockyard/migrations/versions/v6_erasure.py": "eea4619405a4d1f5",
+    "libs/dockyard/migrations/versions/v7_integration.py": "bc16a1c466ce6ff4",
     "services/cart/migrations/versions/v1_create_tables.py": "2a2746da46fd8afd",
     "services/cart/migrations/versions/v2_expiry.py": "8df417c5fedd532a",
     "services/inventory/migrations/versions/v1_initial.py": "ff73b6492656f605",

@@ -1,4 +1,4 @@
-"""Add what a separate schema, external steps, external subscribers and the Kafka bridge need."""
+"""Add what a separate schema and external subscribers need."""
 
 from alembic import op
 
@@ -19,20 +19,13 @@ SEPARATE_SCHEMA = (
     """,
 )
 
-
-EXTERNAL_STEPS: tuple[str, ...] = ()
-
-
 # No replica may deliver the message before `leased_until`, which is the end of a call's lease or of a backoff.
-EXTERNAL_SUBSCRIBERS: tuple[str, ...] = (
+EXTERNAL_SUBSCRIBERS = (
     "ALTER TABLE deferred_messages ADD COLUMN leased_until timestamptz, ADD COLUMN failing_since timestamptz",
 )
 
 
-KAFKA: tuple[str, ...] = ()
-
-
 def upgrade() -> None:
     """Run the statements in order."""
-    for statement in (*SEPARATE_SCHEMA, *EXTERNAL_STEPS, *EXTERNAL_SUBSCRIBERS, *KAFKA):
+    for statement in (*SEPARATE_SCHEMA, *EXTERNAL_SUBSCRIBERS):
         op.execute(statement)
