@@ -21,8 +21,8 @@ class StepDescription(TypedDict):
         stage: The position in the execution order, from 0. Steps with the same stage run in parallel.
         kind: `compensatable`, `pivot` or `retriable`.
         participant: The service that is called, or `(local)`, `(external)` or `(wait)`.
-        action: The name of the participant's action. `signal` or `sleep` for a wait, `recorded` for an external step
-            without `idempotent=True`, and otherwise empty.
+        action: The name of the participant's action. An external step has one unless it has `idempotent=True`.
+            `signal` or `sleep` for a wait, and otherwise empty.
         key: The name of the step in idempotency records.
         operation: `do`, `confirm` or `undo`.
         mode: `immediate`, `reserve` (TCC) or `prepare` (two-phase commit). Empty for a step that calls no action.
@@ -81,7 +81,7 @@ def _describe_step(step: Step, stage: int) -> StepDescription:
     if isinstance(call, WaitCall):
         description["action"] = "signal" if call.has_signal else "sleep"
     if step.is_external:
-        description["participant"], description["action"] = EXTERNAL, "recorded"
+        description["participant"] = EXTERNAL
     if step.selector is not None:
         description["selector"] = "when" if isinstance(step.selector, Condition) else "for_each"
     return description

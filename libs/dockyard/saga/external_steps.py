@@ -21,6 +21,7 @@ from dockyard.saga.run import Failure, SagaRun
 from dockyard.saga.runtime import CoordinatorRuntime, other_steps_error
 from dockyard.saga.selection import external_step_key
 from dockyard.saga.state_machine import fold
+from dockyard.saga.step_invoker import to_storable
 
 
 class ExternalStepAction(ExternalActionHandler[None, Any]):
@@ -48,7 +49,11 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
 
         async def call_with_run(call: ExternalCall, result: Any) -> Any:
             run = await self._load_run(call, is_compensating=is_compensating)
-            return await (function(call, run, result) if takes_result else function(call, run))
+            value = await (function(call, run, result) if takes_result else function(call, run))
+            if self._step.compensation is None:
+                # The saga could neither continue nor compensate with a stored result that does not fit its log.
+                to_storable(self._step.result_codec.to_json(value))
+            return value
 
         call_with_run.__name__ = name_of(function)
         return call_with_run

@@ -19,7 +19,7 @@ from dockyard.db.connection import Connection
 from dockyard.errors import StartupError
 from dockyard.saga import decisions
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import Decision
+from dockyard.saga.definition import EXTERNAL, Decision
 from dockyard.saga.description import StepDescription, describe_steps, find_differences
 from dockyard.saga.log import PARKED, LogAppendRequest, LogRecord
 from dockyard.saga.log_entries import AnyLogEntry, ForceClosed, Parked
@@ -67,6 +67,19 @@ SELECT_LOG_ENDS = text(
        AND saga = :saga AND version = :version AND steps_hash = :steps_hash
     """
 )
+# No replica would finish these calls, and no operator could resolve them. A call is not repeated after its saga's end.
+DROP_CALLS_OF_REMOVED_STEPS = text(
+    f"""
+    DELETE FROM dockyard.external_calls
+     WHERE action <> ALL(:declared) AND action IN (
+           SELECT declared_step->>'action' FROM dockyard.saga_versions, jsonb_array_elements(steps) AS declared_step
+            WHERE declared_step->>'participant' = '{EXTERNAL}')
+       AND NOT EXISTS (
+           SELECT FROM dockyard.sagas WHERE status <> 'ended' AND (saga_id = transaction_id
+               OR saga_id > transaction_id || '/' AND saga_id < transaction_id || '0'))
+    RETURNING transaction_id, step
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("declared"))
 
 SagaVersion = tuple[str, int]
 
@@ -167,6 +180,7 @@ async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, Co
                 f"{' '.join(problems)} Parked sagas count as unfinished: see `dockyard tx versions`."
                 " To give up the sagas in local data instead, run `dockyard dev --abandon-sagas`"
             )
+        await _drop_calls_of_removed_steps(connection, declared)
     return declared
 
 
@@ -195,6 +209,13 @@ async def _insert_versions(connection: Connection, sagas: Mapping[SagaVersion, C
             new_versions.add((name, version))
         await connection.execute(INSERT_VERSION, {**row, "steps_hash": _hash(steps)})
     return new_versions
+
+
+async def _drop_calls_of_removed_steps(connection: Connection, declared: DeclaredSagas) -> None:
+    actions = [step["action"] for steps in declared.steps.values() for step in steps]
+    for transaction_id, step in await connection.execute(DROP_CALLS_OF_REMOVED_STEPS, {"declared": actions}):
+        extra = {"transaction_id": transaction_id, "step": step}
+        log.warning("unfinished call of a removed external step dropped; it may have taken effect", extra=extra)
 
 
 def _find_problem(

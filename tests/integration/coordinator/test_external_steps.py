@@ -21,6 +21,7 @@ from dockyard import (
 from dockyard.errors import StartupError
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.grpc_commands import ActionDispatcher, execute_command
+from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.v1 import participant_pb2
 from tests.integration.coordinator.test_versions import FORGET_STEPS
@@ -34,6 +35,7 @@ from tests.integration.coordinator.trips import (
     TripRequest,
     Trips,
 )
+from tests.integration.participant.test_retention import old_ids
 from tests.running_service import rows
 from tests.tokens import bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -46,6 +48,11 @@ OPERATOR = {"justification": "ticket 7", "evidence": "the airline's records"}
 @dataclass(frozen=True)
 class Ticket:
     number: int
+
+
+@dataclass(frozen=True)
+class Voucher:
+    code: str
 
 
 class Airline(Script):
@@ -277,6 +284,55 @@ async def test_call_of_a_saga_that_was_closed_by_force_is_left_to_the_operator(
     async with Agency(airline).running(await without_backoff(settings)) as agency:
         assert (await agency.until_dead_letter())["error"].endswith("use `dockyard dead-letters resolve`")
     assert airline.calls == []
+
+
+async def test_call_that_outlives_its_saga_goes_with_its_version(airline: Airline, settings: ServiceSettings) -> None:
+    airline.errors["response"] = BROKEN
+    async with Agency(airline, compensate=False).running(settings) as agency:
+        await agency.run("compensated", agency.booking)
+        await agency.run("compensated", agency.newer)
+        airline.errors["request"] = PendingError("the airline decides later", timeout=timedelta(days=1))
+        await agency.run("waiting", agency.newer)
+
+    async def start_release(saga: Saga[TripRequest]) -> list[str]:
+        service = Service("trips")
+        service.coordinator(saga)
+        async with service.running(settings, background_tasks=False):
+            return [action for (action,) in await rows(settings.database_url, "SELECT action FROM external_calls")]
+
+    assert await start_release(agency.newer) == ["fly-v2-buy", "fly-v2-buy"]
+    assert await start_release(agency.booking) == ["fly-v2-buy"], "a rollback keeps the call of an unfinished saga"
+
+
+async def test_result_of_a_pivot_that_the_log_cannot_store_can_be_corrected(settings: ServiceSettings) -> None:
+    service, codes = Service("trips"), ["A\0", "A"]
+    saga = Saga("fly", input=TripRequest, completion_retry=TWO_ATTEMPTS)
+
+    @saga.external(pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    async def buy(call: ExternalCall, run: Run) -> Voucher:
+        return Voucher(codes.pop(0))
+
+    sagas = service.coordinator(saga)
+    async with service.running(settings):
+        async with service.transaction() as tx:
+            sagas.start(tx, saga, trip_id := tx.new_id("trip"), TripRequest())
+        assert (await sagas.wait(trip_id, WAIT_TIMEOUT_SECONDS)).state == "completed"
+
+
+async def test_purge_keeps_the_result_that_an_old_saga_may_have_to_compensate(agency: Agency, airline: Airline) -> None:
+    unfinished, ended = old_ids(2)
+    await agency.run("completed", saga_id=ended)
+    may_review = agency.pause("review")
+    await agency.start(saga_id=unfinished)
+    await agency.until_reached("review", 2)
+    await agency.query("UPDATE barrier SET created_at = 'epoch'")
+    await agency.query("UPDATE sagas SET updated_at = 'epoch' WHERE status = 'ended'")
+
+    assert await agency.service.context.get(start_transaction_purge).run_once() == 1
+    agency.errors["review"] = REFUSED
+    may_review.set()
+
+    assert (await agency.until_ended(unfinished), airline.refunds) == ("compensated", [(2, "too-long")])
 
 
 async def test_another_service_cannot_run_an_external_step(agency: Agency, airline: Airline) -> None:
