@@ -25,7 +25,7 @@ from dockyard.errors import (
     UnknownContractError,
 )
 from dockyard.execution.barrier import Operation
-from dockyard.participant.external.executor import ATTEMPT_MARGIN_SECONDS
+from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
 from dockyard.resilience.deadline import Deadline
 from dockyard.runtime.clock import Clock

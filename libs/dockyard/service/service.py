@@ -306,6 +306,7 @@ class Service(Generic[S]):
         timeout_seconds: float = CALL_TIMEOUT_SECONDS,
         hook_timeout_seconds: float | None = None,
         group_commit: bool = False,
+        concurrent_attempts: bool = False,
     ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
         """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
 
@@ -318,13 +319,23 @@ class Service(Generic[S]):
             timeout_seconds: The deadline of one call of a function, which `http_client` obeys. Defaults to 8.
             hook_timeout_seconds: The timeout of the `before` and `after` hooks. See `timeout_seconds` in `action`.
             group_commit: Let the hooks of several calls share transactions. See `action`.
+            concurrent_attempts: Repeat a call at once after a crash, or if another replica is slow. Pass True only if
+                the outside system recognises a repeated request even while it is still working on the first one.
 
         Raises:
             ValueError: If the action belongs to another service, or is already implemented.
         """
         options = HandlerOptions(hook_timeout_seconds, group_commit)
         return lambda function: self.add_action(
-            ExternalActionHandler(lambda: self.context, action, function, labels, timeout_seconds, options)
+            ExternalActionHandler(
+                lambda: self.context,
+                action,
+                function,
+                labels,
+                timeout_seconds,
+                options,
+                concurrent_attempts=concurrent_attempts,
+            )
         )
 
     def erasure(self, *arguments: Never) -> Callable[[ErasureFunction], ErasureFunction]:
@@ -345,7 +356,10 @@ class Service(Generic[S]):
             self._erasure_function = function
             return function
 
-        self.external_action(erase_action(self.name), timeout_seconds=ATTEMPT_TIMEOUT_SECONDS)(erase_personal_data)
+        action = erase_action(self.name)
+        self.external_action(action, timeout_seconds=ATTEMPT_TIMEOUT_SECONDS, concurrent_attempts=True)(
+            erase_personal_data
+        )
         self.resource(restart_saga_search)
         declare_failpoints(*erasure_failpoints(self.name))
         return register

@@ -18,6 +18,7 @@ NEXT_DEADLINE = """
                  (SELECT min(pending_until) FROM dockyard.external_calls WHERE pending_until > now())) - now()
 """
 LAST_POLL = "SELECT max(poll_at) - now() FROM dockyard.external_calls"
+END_ATTEMPTS = "UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0"
 MOVES = (
     "UPDATE dockyard.sagas SET wake_at = wake_at - $1::interval WHERE status = 'waiting'",
     "UPDATE dockyard.saga_waits SET deadline = deadline - $1::interval WHERE outcome = ''",
@@ -55,6 +56,13 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
         f"{STOPS_MAX} deadlines have passed in the first {moved} of {duration}: advance by less, or cancel the timer"
         " that repeats, which an earlier test may have left; `dockyard timers` lists them"
     )
+
+
+async def end_attempts(service: str, url: str) -> None:
+    """Let a killed service repeat its calls to outside systems at once, and not after their timeouts."""
+    async with AsyncExitStack() as stack:
+        connection, schema = await _connect(stack, service, url)
+        await connection.execute(qualify(END_ATTEMPTS, schema))
 
 
 async def _connect(stack: AsyncExitStack, service: str, url: str) -> tuple[Any, str]:

@@ -2,7 +2,10 @@
 
 import asyncio
 import json
-from collections.abc import Coroutine, Iterator, Sequence
+import math
+import threading
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from typing import Any, TypeVar
@@ -16,7 +19,7 @@ from dockyard.audit.runner import AuditReport, audit, wait_until_settled
 from dockyard.auth.identity import OPERATOR
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.service.failpoint_api import FAILPOINT_PATH
-from dockyard.testing.deadlines import advance_deadlines
+from dockyard.testing.deadlines import advance_deadlines, end_attempts
 from dockyard.testing.retrying_transport import RetryingTransport
 from dockyard_cli.invariants import load_invariants
 from dockyard_cli.local.options import PlatformOptions
@@ -179,7 +182,8 @@ class RunningSystem:
         """Make a service kill itself with SIGKILL when the work that the `with` block starts reaches a crash point.
 
         After the block, this waits until the service is ready again and the system has settled, and runs `audit`. The
-        test fails if the point was never reached.
+        test fails if the point was never reached. An interrupted call to an outside system is repeated at once, and not
+        after its timeout as it is after `kill`.
 
         Args:
             service: The service to kill.
@@ -192,21 +196,42 @@ class RunningSystem:
             self.wait_until_settled()  # Otherwise the work of an earlier test could reach the point.
         pid = self.platform.wait_ready(self._check_name(service), timeout_seconds=TIMEOUT_SECONDS)
         restarts = self.platform.process_state(service).restarts
+
+        def has_crashed() -> bool:
+            return self.platform.process_state(service).restarts > restarts
+
         self._arm(service, point)
         try:
-            yield
-            if audit:
-                self.wait_until_settled()
-            has_crashed = wait_until(
-                lambda: self.platform.process_state(service).restarts > restarts, self._clock, LATE_CRASH_SECONDS
-            )
+            with self._ending_attempts(service, has_crashed):
+                yield
+                if audit:
+                    self.wait_until_settled()
+                was_reached = wait_until(has_crashed, self._clock, LATE_CRASH_SECONDS)
         finally:
             self._arm(service, "")
-        if not has_crashed:
+        if not was_reached:
             pytest.fail(f"{service} never reached the crash point {point}: check that the block runs that step")
         self.platform.wait_ready(service, not_pid=pid, timeout_seconds=TIMEOUT_SECONDS)
         if audit:
             self.audit()
+
+    @contextmanager
+    def _ending_attempts(self, service: str, has_crashed: Callable[[], bool]) -> Iterator[None]:
+        """End a service's attempts once it has crashed. This needs a thread, because the block may wait for them."""
+        is_over = threading.Event()
+
+        def watch() -> None:
+            wait_until(lambda: is_over.is_set() or has_crashed(), self._clock, math.inf)
+            if has_crashed():
+                asyncio.run(end_attempts(service, self.platform.database_urls[service]))
+
+        with ThreadPoolExecutor(1) as thread:
+            watcher = thread.submit(watch)
+            try:
+                yield
+            finally:
+                is_over.set()
+        watcher.result()
 
     def _arm(self, service: str, point: str) -> None:
         response = self.http(service, admin=True).put(FAILPOINT_PATH, params={"names": point})

@@ -351,9 +351,10 @@ TWO_LOCK_WAITERS = """
 """
 
 
-async def test_two_replicas_repeat_one_call_and_record_it_once(visas: Replica, url: str, consulate: Consulate) -> None:
+async def test_two_replicas_repeat_one_call_and_record_it_once(url: str, consulate: Consulate) -> None:
     consulate.gate.clear()
-    async with open_replica(url, consulate) as other:
+    open_concurrent = partial(open_replica, url, consulate, declared={"concurrent_attempts": True})
+    async with open_concurrent() as visas, open_concurrent() as other:
         sends = asyncio.gather(visas.send(), other.send())
         await visas.wait_for_calls("apply", "apply")
         # Both wait for the step, so the second has begun its statement before the first records the result.

@@ -157,13 +157,14 @@ async def test_a_later_phase_ends_or_starts_again_with_a_new_key(
         assert [call.idempotency_key in old_keys for _, call in visas.consulate.calls] == [False] * new_calls
 
 
-async def test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight(visas: Replica, url: str) -> None:
+async def test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight(url: str) -> None:
     slow = Consulate()
     slow.gate.clear()
-    async with open_replica(url, slow) as other:
+    concurrent = open_replica(url, Consulate(), declared={"concurrent_attempts": True}, call_park_after_seconds=0)
+    async with concurrent as visas, open_replica(url, slow) as other:
         in_flight = asyncio.gather(other.send())
         await other.wait_for_calls("apply")
-        await keep_failing(visas, REFUSED)
+        await keep_failing(visas, REFUSED, seconds=30)
         assert (await repair(visas.running, "no-effect")).json()["code"] == "call-in-flight"
         slow.gate.set()
         assert list(await in_flight) == ["done"]

@@ -28,7 +28,7 @@ from dockyard.participant.retention import ActionKeyPurge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.runtime.failpoints import arm
-from dockyard.testing.deadlines import advance_deadlines
+from dockyard.testing.deadlines import END_ATTEMPTS, advance_deadlines
 from dockyard.v1 import participant_pb2
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
@@ -42,7 +42,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 DO, UNDO = Operation.DO, Operation.UNDO
 ADVANCE = """
     UPDATE external_calls SET pending_since = pending_since - $1::interval, poll_at = poll_at - $1,
-           pending_until = pending_until - $1, leased_until = leased_until - $1
+           pending_until = pending_until - $1, leased_until = leased_until - $1, attempted_at = attempted_at - $1
 """
 
 
@@ -351,15 +351,20 @@ def crash(crashes: list[int], count: int) -> None:
 async def test_an_interruption_at_any_commit_or_call_changes_nothing(
     visas: Replica, consulate: ReviewingConsulate, failpoint: str, is_undone: bool
 ) -> None:
+    async def send(operation: Operation) -> str:
+        outcome = await visas.send(operation)
+        await visas.running.rows(END_ATTEMPTS)
+        return outcome
+
     crashes: list[int] = []
     for count in range(1, 20):
         await visas.running.rows("TRUNCATE barrier, journal")
         consulate.statuses, consulate.status_after_cancel, visas.coordinator.woken = {}, "issued", []
         arm(",".join([f"visas.{failpoint}"] * count), partial(crash, crashes, count))
         try:
-            assert "pending" in {await visas.send(), await visas.send()}
+            assert "pending" in {await send(DO), await send(DO)}
             if is_undone:
-                assert "done" in {await visas.send(UNDO), await visas.send(UNDO)}
+                assert "done" in {await send(UNDO), await send(UNDO)}
             else:
                 consulate.statuses["t1"] = "issued"
                 with suppress(UnavailableError):

@@ -95,12 +95,16 @@ class Consulate:
 
 
 def create_service(
-    consulate: Consulate, *, cancel_in_doubt: bool = False, timeout_seconds: float = 60.0
+    consulate: Consulate,
+    *,
+    cancel_in_doubt: bool = False,
+    timeout_seconds: float = 60.0,
+    concurrent_attempts: bool = False,
 ) -> tuple[Service[ServiceSettings], ExternalActionHandler[Application, Visa]]:
     """Declare one replica of the service, and return it with its action."""
     service: Service[ServiceSettings] = Service("visas")
 
-    @service.external_action(APPLY, timeout_seconds=timeout_seconds)
+    @service.external_action(APPLY, timeout_seconds=timeout_seconds, concurrent_attempts=concurrent_attempts)
     async def apply(call: ExternalCall, application: Application) -> Visa:
         return await consulate.decide("apply", call, application, "issued")
 

@@ -70,7 +70,7 @@ MUTANTS = (
     Mutant(
         "an operator resolves a call whose attempt is in flight",
         "libs/dockyard/participant/external/resolution.py",
-        "if is_in_flight:",
+        "if call.attempt_age_seconds < executor.functions.attempt_seconds_max:",
         "if False:",
         (
             "tests/integration/participant/test_parked_calls.py::test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight",
@@ -100,6 +100,13 @@ MUTANTS = (
         (
             "tests/integration/participant/test_external_actions.py::test_a_confirm_does_not_start_once_a_compensation_waits",
         ),
+    ),
+    Mutant(
+        "an external call is repeated while another replica is making it",
+        "libs/dockyard/participant/external/transactions.py",
+        "if is_in_flight and not self._functions.concurrent_attempts",
+        "if False",
+        ("tests/integration/participant/test_attempts_in_flight.py::test_another_replica_waits_for_a_slow_attempt",),
     ),
     Mutant(
         "two replicas both record an external call",

@@ -22,7 +22,7 @@ from dockyard.participant.external.pending import WakeSender, request_poll
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.recovery import CallRecovery
 from dockyard.participant.external.resolution import CallResolver
-from dockyard.participant.external.transactions import Waiting
+from dockyard.participant.external.transactions import InFlight, Waiting
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.transaction import Transaction
@@ -65,6 +65,9 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     compensated, so a compensation always receives a result. A call that keeps failing is parked as a dead letter, for
     an operator to retry or resolve: after `CALL_PARK_AFTER_SECONDS`, or after a day if the outside system is down.
 
+    By default a call has one attempt at a time, across all replicas. After a crash, the next one therefore begins only
+    when the timeout of the interrupted attempt and five more seconds have passed.
+
     The service needs no tables of its own. To keep records or publish events, use the `before` and `after` hooks, which
     take effect **exactly once**. The hooks of one transaction and step never run concurrently. The request is stored
     only until its call has finished.
@@ -91,12 +94,19 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         labels: ActionLabels | None,
         timeout_seconds: float,
         options: HandlerOptions,
+        *,
+        concurrent_attempts: bool = False,
     ) -> None:
         super().__init__(get_context, action, labels, options)
         self.function = function
         self._main: ExternalFunction[Any] = ExternalFunction(function)
         self._functions = DeclaredFunctions(
-            action, {CallKind.EXECUTE: self._main}, timeout_seconds, options, self.find_purged_result
+            action,
+            {CallKind.EXECUTE: self._main},
+            timeout_seconds,
+            options,
+            self.find_purged_result,
+            concurrent_attempts,
         )
         declare_failpoints(*call_failpoints(action.participant))
 
@@ -220,7 +230,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         progress = await recorder.begin(unit, commands, will_call=False)
         codec = self.action.result_codec
         outcomes = [
-            Pending() if isinstance(item, UnfinishedCall | Waiting) else from_outcome(item, codec) for item in progress
+            Pending() if isinstance(item, UnfinishedCall | Waiting | InFlight) else from_outcome(item, codec)
+            for item in progress
         ]
         pending = [command for command, outcome in zip(commands, outcomes, strict=True) if isinstance(outcome, Pending)]
         unit.after_commit(partial(unit.context.get(self._create_recovery).enqueue, pending))

@@ -4,6 +4,7 @@ A row holds everything that is needed to finish its command after a crash, and i
 idempotency record of a step's action serves as the lock of that step.
 """
 
+import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -25,7 +26,8 @@ from dockyard.participant.holds import step_columns
 
 _WRITTEN = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
 COLUMNS = f"""
-    {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts
+    {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts,
+    CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END
 """
 # The calls that should be making progress: a pending one is left out until its poll is due, and so is a parked step.
 IS_ACTIVE = """
@@ -62,6 +64,7 @@ SELECT_RECORDS = text(
 SELECT_CALLS = text(f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_STEPS}").bindparams(  # noqa: S608
     *text_arrays("transaction_ids", "steps")
 )
+# Open attempts that are older than `:attempt_seconds` have crashed, and are no longer counted.
 UPSERT_CALLS = text(
     f"""
     INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts)
@@ -69,7 +72,9 @@ UPSERT_CALLS = text(
                          :kinds, :arguments, :attempted, :actions, :new_attempts)
     ON CONFLICT (transaction_id, step, operation) DO UPDATE
        SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
-           open_attempts = external_calls.open_attempts + excluded.open_attempts,
+           open_attempts = excluded.open_attempts + CASE
+               WHEN external_calls.attempted_at > now() - make_interval(secs => :attempt_seconds)
+               THEN external_calls.open_attempts ELSE 0 END,
            attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
@@ -128,6 +133,7 @@ class UnfinishedCall:
         has_timed_out: True if the pending call's deadline had passed when the row was read.
         is_parked: True if no attempt may begin until an operator acts.
         restarts: How often an operator has found that the call had no effect.
+        attempt_age_seconds: The time since the last attempt began. Infinite if all attempts are known to have ended.
     """
 
     command: ActionCommand
@@ -139,6 +145,7 @@ class UnfinishedCall:
     has_timed_out: bool = False
     is_parked: bool = False
     restarts: int = 0
+    attempt_age_seconds: float = math.inf
 
     @property
     def success(self) -> StoredResult:
@@ -201,7 +208,9 @@ async def lock_unfinished(
     }
 
 
-async def save_calls(connection: Connection, calls: Collection[UnfinishedCall], *, will_call: bool = False) -> None:
+async def save_calls(
+    connection: Connection, calls: Collection[UnfinishedCall], attempt_seconds: float, *, will_call: bool = False
+) -> None:
     """Insert or update unfinished calls. With `will_call`, an attempt of each begins, unless it waits or is parked."""
     if not calls:
         return
@@ -218,6 +227,7 @@ async def save_calls(connection: Connection, calls: Collection[UnfinishedCall], 
         "arguments": [call.argument for call in calls],
         "attempted": [call.attempted or is_new for call, is_new in zip(calls, begins, strict=True)],
         "new_attempts": list(map(int, begins)),
+        "attempt_seconds": attempt_seconds,
     }
     await connection.execute(UPSERT_CALLS, values)
 

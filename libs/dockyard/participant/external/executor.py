@@ -16,6 +16,7 @@ from dockyard.errors import (
     InDoubtError,
     PendingError,
     RejectedError,
+    UnavailableError,
 )
 from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import Executor
@@ -33,7 +34,7 @@ from dockyard.participant.external.functions import (
 )
 from dockyard.participant.external.pending import check_pending
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.external.transactions import CallRecorder, CompletedCall, Progress, Waiting
+from dockyard.participant.external.transactions import CallRecorder, CompletedCall, InFlight, Progress, Waiting
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.runtime.failed_attempts import collect_failed_attempts
 from dockyard.runtime.failpoints import failpoint
@@ -47,8 +48,8 @@ from dockyard.telemetry.tracing import use_context
 FINISH_LINGER_SECONDS = 0.008
 # A function that ignores its deadline is cancelled this much later. One that obeys it raises a more precise error.
 CANCEL_DELAY_SECONDS = 1.0
-# An attempt lasts for the function's timeout and at most this long.
-ATTEMPT_MARGIN_SECONDS = 5.0
+# How often a command looks whether the attempt that it waits for has ended.
+IN_FLIGHT_POLL_SECONDS = 0.5
 
 log = get_logger(__name__)
 
@@ -65,19 +66,18 @@ class ExternalExecutor:
         functions: What the service has declared.
         recorder: Writes the intents and results.
         failures: Writes the failed attempts.
-        attempt_seconds_max: The time after which an attempt that has not ended is presumed to have crashed.
     """
 
     def __init__(self, context: ServiceContext, functions: DeclaredFunctions) -> None:
         self.recorder = CallRecorder(functions)
         self.failures = FailureRecorder(context)
-        self.attempt_seconds_max = functions.timeout_seconds + ATTEMPT_MARGIN_SECONDS
         self._context = context
         self.functions = functions
         self._calls_in_flight = 0
+        self._is_draining = False
         name = functions.action.name
         self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
-        context.on_drain(self._single_flight.drain)
+        context.on_drain(self._drain)
         self._two_phase = TwoPhaseResource(context, name, self.recorder.vote)
         group_commit = functions.options.group_commit
         self._begins: Executor[ActionCommand, Progress] = Executor(
@@ -113,47 +113,75 @@ class ExternalExecutor:
         key = command.key, command.mode, command.coordinator or command.claim_request.fingerprint.stored
         return await self._single_flight.run(key, partial(self._run, command, deadline_at))
 
+    async def _drain(self) -> None:
+        self._is_draining = True
+        await self._single_flight.drain()
+
     async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
         with use_context(command.trace_context):
+            ends_at = self._end_of_new_attempt()
             progress = await self._begins.submit(command, key=command.step_key, deadline_at=deadline_at)
             if isinstance(progress, Exception):
                 raise progress
             with _reporting_in_doubt(command):
                 # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
-                # The action becomes pending at most once.
-                while isinstance(progress, Waiting):
-                    if progress.is_parked:
-                        raise parked_error(command.action.name)
-                    if progress.is_pending:
-                        async with self._recording_failure(command):
-                            await self._finish_pending(progress)
-                    else:
-                        with suppress(PendingError):
-                            await self.run(progress.blocker)
+                # The action becomes pending at most once. Every attempt has a deadline, and a failing call is parked.
+                while isinstance(progress, Waiting | InFlight):
+                    await self._wait(command, progress)
+                    # The wait may have used up the caller's time, and a call that is cut short stays in doubt.
+                    deadline_at, ends_at = math.inf, self._end_of_new_attempt()
                     progress = await self._begins.submit(command, key=command.step_key)
                 if isinstance(progress, Exception):
                     raise progress
-                return await self._attempt(progress, deadline_at) if isinstance(progress, UnfinishedCall) else progress
+                if isinstance(progress, UnfinishedCall):
+                    return await self._attempt(progress, deadline_at, ends_at)
+                return progress
 
-    async def _attempt(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
+    def _end_of_new_attempt(self) -> float:
+        """Return the monotonic time by which an attempt that begins now must end, because another may then begin."""
+        seconds = self.functions.attempt_seconds_max + self._context.settings.breakpoint_seconds
+        return math.inf if self.functions.concurrent_attempts else self._context.clock.monotonic() + seconds
+
+    async def _wait(self, command: ActionCommand, progress: Waiting | InFlight) -> None:
+        """Finish the command that blocks this one, or give an attempt in flight some time."""
+        if isinstance(progress, InFlight):
+            await self._context.clock.sleep(IN_FLIGHT_POLL_SECONDS)
+            if self._is_draining:
+                raise UnavailableError(
+                    f"an attempt of {command.action.name} is in flight, and this replica is stopping"
+                )
+        elif progress.is_parked:
+            raise parked_error(command.action.name)
+        elif progress.is_pending:
+            async with self._recording_failure(command):
+                await self._finish_pending(progress)
+        else:
+            with suppress(PendingError):
+                await self.run(progress.blocker)
+
+    async def _attempt(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult:
         """Call the outside system, and record the answer or the failure."""
         if call.is_parked:
             raise parked_error(call.command.action.name)
-        async with self._recording_failure(call.command, call.kind):
-            result = await self._call(call, deadline_at)
+        async with self._recording_failure(call.command, call.kind, ends_at):
+            result = await self._call(call, deadline_at, ends_at)
             outcome = await self._finishes.submit(CompletedCall(call, result), key=call.command.step_key)
             if isinstance(outcome, Exception):
                 raise outcome
         return outcome
 
     @asynccontextmanager
-    async def _recording_failure(self, command: ActionCommand, kind: CallKind | None = None) -> AsyncIterator[None]:
+    async def _recording_failure(
+        self, command: ActionCommand, kind: CallKind | None = None, ends_at: float = math.inf
+    ) -> AsyncIterator[None]:
         try:
             yield
         except PendingError:
             raise
         except Exception as error:
-            await self.failures.record(command.key, error, kind=kind)
+            # A process that was frozen past the end of its attempt must not end the attempt of another replica.
+            is_current = self._context.clock.monotonic() < ends_at
+            await self.failures.record(command.key, error, kind=kind if is_current else None)
             raise
 
     async def _finish_pending(self, waiting: Waiting) -> None:
@@ -168,7 +196,7 @@ class ExternalExecutor:
             failure = ManualActionRequiredError(f"{problem}; to cancel it, declare {decorator}")
         elif waiting.cancellation is not None:
             try:
-                await self._call(waiting.cancellation, math.inf)
+                await self._call(waiting.cancellation, math.inf, math.inf)
             except Exception as error:  # noqa: BLE001  # It is raised below, unless the action has a result.
                 failure = error
         try:
@@ -190,14 +218,14 @@ class ExternalExecutor:
                 raise outcome
             return outcome
 
-    async def _call(self, call: UnfinishedCall, deadline_at: float) -> StoredResult | PendingError:
+    async def _call(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult | PendingError:
         """Call the outside system, and return the result to store. Only an action or a try can be rejected."""
         before_call, after_call = call_failpoints(self._context.name)
         failpoint(before_call)
         result: StoredResult | PendingError
         with collect_failed_attempts() as attempts:
             try:
-                result = await self._call_function(call, deadline_at)
+                result = await self._call_function(call, deadline_at, ends_at)
             except RejectedError as rejection:
                 if call.command.operation is not Operation.DO:
                     raise ManualActionRequiredError(rejection.message, code=rejection.code) from rejection
@@ -209,11 +237,14 @@ class ExternalExecutor:
         failpoint(after_call)
         return result if isinstance(result, PendingError) else replace(result, failed_attempts=tuple(attempts))
 
-    async def _call_function(self, call: UnfinishedCall, deadline_at: float) -> StoredResult:
+    async def _call_function(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult:
         assert call.kind is not None, "a waiting command has no call"
         command, function = call.command, self.functions.get(call.kind).function
-        name, timeout_seconds, settings = name_of(function), self.functions.timeout_seconds, self._context.settings
-        deadline_at = min(deadline_at, self._context.clock.monotonic() + timeout_seconds + settings.breakpoint_seconds)
+        name, settings, now = name_of(function), self._context.settings, self._context.clock.monotonic()
+        timeout_seconds = min(self.functions.timeout_seconds, ends_at - CANCEL_DELAY_SECONDS - now)
+        if timeout_seconds <= 0:
+            raise InDoubtError(f"the time for {name} passed before it could be called; retry the same command")
+        deadline_at = min(deadline_at, now + timeout_seconds + settings.breakpoint_seconds)
         argument = decode_argument(command, call.kind, call.argument)
         run = partial(function, identify_call(command, call.kind, call.restarts, is_retry=call.attempted), argument)
         self._calls_in_flight += 1

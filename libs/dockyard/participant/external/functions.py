@@ -20,6 +20,9 @@ T = TypeVar("T")
 
 Hook = Callable[[Transaction, T], Awaitable[None]]
 
+# An attempt lasts for the function's timeout and at most this long.
+ATTEMPT_MARGIN_SECONDS = 5.0
+
 
 class ManualActionRequiredError(InDoubtError):
     """An error for a call that the outside system keeps refusing, and that an operator must look into.
@@ -113,6 +116,7 @@ class DeclaredFunctions:
         timeout_seconds: The deadline of one call of a function.
         options: The timeout of the hooks, and whether they use group commit.
         find_purged_result: Rebuilds the action's result after its idempotency record was purged.
+        concurrent_attempts: True if a call may be repeated while an earlier attempt may be in flight.
         prefetch: Loads the rows for the hooks of a group.
         on_pending: The hook that commits with the first pending answer.
     """
@@ -122,8 +126,14 @@ class DeclaredFunctions:
     timeout_seconds: float
     options: HandlerOptions
     find_purged_result: Callable[[Transaction], Awaitable[StoredResult]]
+    concurrent_attempts: bool
     prefetch: PrefetchFunction[tuple[str, str]] | None = None
     on_pending: Hook[PendingError] | None = None
+
+    @property
+    def attempt_seconds_max(self) -> float:
+        """The time after which an attempt that has not ended is presumed to have crashed."""
+        return self.timeout_seconds + ATTEMPT_MARGIN_SECONDS
 
     def get(self, kind: CallKind) -> ExternalFunction[Any]:
         """Return a function. Raises `UnknownContractError`, which is not stored, if it was not declared."""

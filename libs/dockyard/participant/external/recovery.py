@@ -93,7 +93,7 @@ class CallRecovery(CheckLoop):
             "action": self._action.name,
             "age_seconds": self._context.settings.recovery_min_age_seconds,
             "idle_since": idle_since,
-            "seconds": self._executor.attempt_seconds_max,
+            "seconds": self._executor.functions.attempt_seconds_max,
             "limit": CONCURRENT_CALLS_MAX - self._in_flight,
         }
         rows = list(await self._context.database.execute_write(LEASE_DUE_CALLS, values))

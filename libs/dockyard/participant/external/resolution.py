@@ -37,7 +37,7 @@ SELECT_STEP = text("SELECT action, transaction_id, step FROM dockyard.external_c
 LOCK_STEP = text("SELECT FROM dockyard.barrier WHERE (transaction_id, step, operation) = (:id, :step, 'do') FOR UPDATE")
 LOCK_STARTED_CALL = text(
     f"""
-    SELECT open_attempts > 0 AND attempted_at > now() - make_interval(secs => :seconds), {call_table.COLUMNS}
+    SELECT {call_table.COLUMNS}
       FROM dockyard.external_calls WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL FOR UPDATE
     """  # noqa: S608  # Only constants are interpolated.
 )
@@ -117,16 +117,16 @@ class CallResolver:
             raise UnknownContractError(f"this release has no external action {found.action}")
         step = {"id": found.transaction_id, "step": found.step}
         await unit.connection.execute(LOCK_STEP, step)
-        rows = await unit.connection.execute(LOCK_STARTED_CALL, step | {"seconds": executor.attempt_seconds_max})
+        rows = await unit.connection.execute(LOCK_STARTED_CALL, step)
         if not rows:
             raise ConflictError("the call has finished or has not begun, so it has no outcome to state")
-        is_in_flight, *row = rows[0]
-        if is_in_flight:
+        call = call_table.to_call(executor.functions.action, rows[0])
+        if call.attempt_age_seconds < executor.functions.attempt_seconds_max:
             raise ConflictError(
                 "an attempt of the call is in flight; check the outside system again when it has ended",
                 code="call-in-flight",
             )
-        return executor, call_table.to_call(executor.functions.action, row)
+        return executor, call
 
 
 def _to_result(call: UnfinishedCall, result: object) -> StoredResult:

@@ -55,6 +55,11 @@ class Waiting:
     is_parked: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class InFlight:
+    """The state of a command whose call has an attempt that may still be running, in this or another process."""
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class CompletedCall:
     """A call that has returned, with the result to store for its command, or the answer that it is pending."""
@@ -63,8 +68,8 @@ class CompletedCall:
     result: StoredResult | PendingError
 
 
-# What a command needs after `begin`: nothing more, a call, or another command's result.
-Progress = Outcome | UnfinishedCall | Waiting
+# What a command needs after `begin`: nothing more, a call, another command's result, or the end of an attempt.
+Progress = Outcome | UnfinishedCall | Waiting | InFlight
 
 
 class CallRecorder:
@@ -152,7 +157,7 @@ class CallRecorder:
         call = UnfinishedCall(confirm, CallKind.CONFIRM, result.payload or b"")
         for error in (await self._run_before_hooks(unit, [call])).values():
             raise error
-        await call_table.save_calls(unit.connection, [call])
+        await call_table.save_calls(unit.connection, [call], self._functions.attempt_seconds_max)
         return result, True
 
     async def _plan(
@@ -169,7 +174,8 @@ class CallRecorder:
             case RepeatCall():
                 call = records.calls[command.operation]
                 call.command.trace_context = command.trace_context
-                return call
+                is_in_flight = call.attempt_age_seconds < self._functions.attempt_seconds_max
+                return InFlight() if is_in_flight and not self._functions.concurrent_attempts else call
             case StartCall(kind=CallKind.EXECUTE | CallKind.TRY as kind):
                 return UnfinishedCall(command, kind, command.action.request_codec.encode(command.request))
             case StartCall(kind=CallKind.CANCEL_IN_DOUBT as kind):
@@ -228,7 +234,7 @@ class CallRecorder:
         await barrier.store_results([(command.key, result.encode()) for command, result in immediate.items()])
         await barrier.release([command.key for command in failed])
         await self._end_calls(unit, ended)
-        await call_table.save_calls(unit.connection, calls, will_call=will_call)
+        await call_table.save_calls(unit.connection, calls, self._functions.attempt_seconds_max, will_call=will_call)
         released = [call.command for call in calls if call.kind in {CallKind.CONFIRM, CallKind.CANCEL}]
         await delete_holds(unit.connection, released)
 
