@@ -14,7 +14,7 @@ from opentelemetry import trace
 from pydantic import Field
 from starlette.types import Receive, Scope, Send
 
-from dockyard import InvalidRequestError, RejectedError
+from dockyard import InvalidRequestError, RejectedError, anonymous
 from dockyard.http import (
     IdempotencyKey,
     RequestBody,
@@ -181,7 +181,8 @@ router = APIRouter(
     prefix="/v1",
     tags=["payment provider"],
     route_class=StrictJsonRoute,
-    dependencies=[Security(require_api_key), Depends(apply_fault, scope="function")],
+    # The provider has one merchant, so requests with its API key have no caller, and share their idempotency keys.
+    dependencies=[Security(require_api_key), Security(anonymous), Depends(apply_fault, scope="function")],
 )
 
 

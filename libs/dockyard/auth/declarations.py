@@ -1,6 +1,6 @@
 """The startup check that every route, WebSocket and mount of an application declares an access rule."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,7 +9,7 @@ from fastapi.routing import RouteContext, iter_route_contexts
 from fastapi.security.base import SecurityBase
 from starlette.routing import Host, Mount, WebSocketRoute
 
-from dockyard.auth.routes import OWN_RULES, READING_OPERATORS, ProtectedApp, anonymous, authenticate
+from dockyard.auth.routes import READING_OPERATORS, ProtectedApp, anonymous, authenticate, identifies_caller
 from dockyard.errors import StartupError
 
 _ADD_DEPENDENCY = (
@@ -33,7 +33,8 @@ class Endpoint:
 
 def iter_endpoints(app: FastAPI | APIRouter, prefix: str = "", inherited: Iterable[Any] = ()) -> Iterator[Endpoint]:
     """Yield the endpoints of an application and of the FastAPI applications in it, except FastAPI's documentation."""
-    pages = ("openapi_url", "docs_url", "redoc_url", "swagger_ui_oauth2_redirect_url")
+    options = ("openapi_url", "docs_url", "redoc_url", "swagger_ui_oauth2_redirect_url")
+    pages = {getattr(app, option, None) for option in options} - {None}
     for route in iter_route_contexts(app.routes):
         path, rules = prefix + (route.path or ""), [*inherited, *find_rules(route)]
         if isinstance(route.original_route, Mount | Host):
@@ -44,15 +45,29 @@ def iter_endpoints(app: FastAPI | APIRouter, prefix: str = "", inherited: Iterab
             yield Endpoint(f"the mount {path or '/'}", rules, _PROTECT, route, mounted)
         elif hasattr(route, "dependant"):
             yield Endpoint(_describe(route, path), rules, _ADD_DEPENDENCY, route)
-        elif route.path not in [getattr(app, page, None) for page in pages]:
+        elif route.path not in pages:
             yield Endpoint(_describe(route, path), rules, _USE_FASTAPI, route)
+
+
+def find_mounted_apps(app: FastAPI) -> list[FastAPI]:
+    """Return the FastAPI applications that are mounted in an application, at any depth."""
+    return [endpoint.mounted_app for endpoint in iter_endpoints(app) if isinstance(endpoint.mounted_app, FastAPI)]
 
 
 def find_rules(route: Any) -> list[Any]:
     """Return the access rules and the security schemes on which a route or a mount depends."""
+    return [
+        call
+        for call in find_dependencies(route)
+        if call is anonymous or identifies_caller(call) or isinstance(call, SecurityBase)
+    ]
+
+
+def find_dependencies(route: Any) -> list[Callable[..., Any]]:
+    """Return the functions on which a route or a mount depends, directly or through others."""
     if isinstance(getattr(route, "app", None), ProtectedApp):
         route = route.app.route
-    return list(_iter_rules(route.dependant)) if hasattr(route, "dependant") else []
+    return list(_iter_calls(route.dependant)) if hasattr(route, "dependant") else []
 
 
 def require_access_rules(*apps: FastAPI) -> None:
@@ -85,9 +100,7 @@ def _describe(route: RouteContext, path: str) -> str:
     return " ".join(["the WebSocket", path] if is_websocket else [*sorted(route.methods or ()), path])
 
 
-def _iter_rules(dependant: Any) -> Iterator[Any]:
-    call = dependant.call
-    if call is anonymous or call is authenticate or call in OWN_RULES or isinstance(call, SecurityBase):
-        yield call
+def _iter_calls(dependant: Any) -> Iterator[Callable[..., Any]]:
+    yield dependant.call
     for dependency in dependant.dependencies:
-        yield from _iter_rules(dependency)
+        yield from _iter_calls(dependency)

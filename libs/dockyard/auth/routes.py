@@ -1,6 +1,6 @@
 """The FastAPI dependencies with which a route, a WebSocket or a mount declares an access rule."""
 
-from collections.abc import Awaitable, Callable, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Annotated, Any
 from weakref import WeakSet
 
@@ -66,10 +66,11 @@ def access_rule(find_caller: Callable[..., Any]) -> Callable[..., Awaitable[Call
     async def rule(
         connection: HTTPConnection, required: SecurityScopes, caller: Annotated[object, Depends(find_caller)]
     ) -> Caller:
-        if caller is None:
-            raise UnauthenticatedError("the credential is missing or invalid")
-        if not isinstance(caller, Caller):
+        _require_service(connection)
+        if not isinstance(caller, Caller | None):
             raise TypeError(f"an access rule must return `Caller(user_id)` or None, not {type(caller).__name__}")
+        if caller is None or caller.subject in (None, ""):  # As from `Caller(session.get("user"))`.
+            raise UnauthenticatedError("the credential is missing or invalid")
         _record(connection, caller)
         return await _admit(connection, caller, required)
 
@@ -109,7 +110,7 @@ class ProtectedApp:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Run the dependencies, and then the application."""
-        self.dependency_overrides = scope["app"].dependency_overrides
+        self.dependency_overrides = getattr(scope["app"], "dependency_overrides", {})
         route = scope["route"] = self.route if scope["type"] == "http" else self._websocket_route
         await route.app(scope, receive, send)
 
@@ -127,12 +128,18 @@ class _DelegatedResponse(Response):
 
 def get_service_app(connection: HTTPConnection) -> FastAPI:
     """Return the application whose state has the token verifier and the limits, also within another application."""
-    app: FastAPI = connection.scope.get(APP_KEY) or getattr(connection.app.state, "dockyard_app", connection.app)
+    app: FastAPI = connection.scope.get(APP_KEY) or connection.app
     return app
+
+
+def identifies_caller(dependency: object) -> bool:
+    """Return whether a dependency is an access rule that records the request's caller."""
+    return dependency is authenticate or dependency in OWN_RULES
 
 
 async def identify(connection: HTTPConnection) -> Caller:
     """Verify a request's token, and record its user as the request's caller."""
+    _require_service(connection)
     headers = connection.headers.getlist("authorization")
     if connection.scope["type"] == "websocket":
         headers += [f"Bearer {token}" for token in connection.query_params.getlist("access_token")]
@@ -143,11 +150,12 @@ async def identify(connection: HTTPConnection) -> Caller:
     return caller
 
 
-def record_callers_of_overrides(overrides: MutableMapping[Callable[..., Any], Callable[..., Any]]) -> None:
+def record_callers_of_overrides(apps: Iterable[FastAPI]) -> None:
     """Wrap each dependency override of an access rule, so that the `Caller` that it returns is the request's caller."""
-    for rule, override in overrides.items():
-        if (rule is authenticate or rule in OWN_RULES) and override not in _recording_overrides:
-            overrides[rule] = _create_recording_override(override)
+    for app in apps:
+        for rule, override in app.dependency_overrides.items():
+            if identifies_caller(rule) and override not in _recording_overrides:
+                app.dependency_overrides[rule] = _create_recording_override(override)
 
 
 def _create_recording_override(override: Callable[..., Any]) -> Callable[..., Any]:
@@ -159,6 +167,15 @@ def _create_recording_override(override: Callable[..., Any]) -> Callable[..., An
 
     _recording_overrides.add(record_result)
     return record_result
+
+
+def _require_service(connection: HTTPConnection) -> None:
+    """Refuse a request that no service gives a context of its own, because a later request could see its caller."""
+    if APP_KEY not in connection.scope:
+        raise RuntimeError(
+            "this route is not served with a Dockyard service: declare it on `service.app`, or enter"
+            " `service.lifespan(app)` in the lifespan of the outermost application, and run that lifespan in tests"
+        )
 
 
 def _record(connection: HTTPConnection, caller: Caller) -> None:

@@ -13,6 +13,7 @@ from anyio import BrokenResourceError
 from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response, Security
 from fastapi.concurrency import run_in_threadpool
 from fastapi.exceptions import RequestValidationError
+from fastapi.middleware import Middleware
 from fastapi.middleware.cors import CORSMiddleware
 from fastapi.routing import APIRoute, iter_route_contexts
 from fastapi.utils import generate_unique_id
@@ -22,8 +23,15 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard import validation
-from dockyard.auth.declarations import iter_endpoints
-from dockyard.auth.routes import APP_KEY, anonymous, get_service_app, record_callers_of_overrides
+from dockyard.auth.declarations import find_dependencies, find_mounted_apps, find_rules, iter_endpoints
+from dockyard.auth.routes import (
+    APP_KEY,
+    CALLER_KEY,
+    anonymous,
+    get_service_app,
+    identifies_caller,
+    record_callers_of_overrides,
+)
 from dockyard.errors import DockyardError, StartupError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
 from dockyard.http.json_bodies import JsonLimitsMiddleware
@@ -169,14 +177,17 @@ def _create_operation_namer() -> Callable[[APIRoute], str]:
 
 
 def prepare_apps(*apps: FastAPI) -> None:
-    """Let the FastAPI applications that are mounted in `apps` respond to a `DockyardError`, such as a missing token.
+    """Give the FastAPI applications that are mounted in `apps` the JSON limits and the handler for `DockyardError`.
 
     Raises:
-        StartupError: If one of the applications lets every site use its visitors' cookies.
+        StartupError: If one of the applications lets every site use its visitors' cookies, or shares idempotency keys.
     """
-    mounted = [endpoint.mounted_app for app in apps for endpoint in iter_endpoints(app)]
-    for app in [*apps, *(item for item in mounted if isinstance(item, FastAPI))]:
+    require_owned_keys(*apps)
+    for app in [*apps, *(mounted for parent in apps for mounted in find_mounted_apps(parent))]:
         app.exception_handlers.setdefault(DockyardError, on_dockyard_error)
+        if JsonLimitsMiddleware not in [cls for cls, _, _ in app.user_middleware]:
+            # It must be inside the application's own middleware, which may read a body before its route is known.
+            app.user_middleware.append(Middleware(JsonLimitsMiddleware))
         for cls, arguments, options in app.user_middleware:
             cors = cls(app, *arguments, **options) if cls is CORSMiddleware else None
             if cors and cors.allow_credentials and cors.is_allowed_origin("https://any.invalid"):
@@ -184,6 +195,23 @@ def prepare_apps(*apps: FastAPI) -> None:
                     "CORSMiddleware allows credentials from every origin, so any site could act as its visitors:"
                     " list the origins in `allow_origins`, or remove `allow_credentials`"
                 )
+
+
+def require_owned_keys(*apps: FastAPI) -> None:
+    """Raise `StartupError` if a route takes an idempotency key, but has neither a caller nor the rule `anonymous`."""
+    names = [
+        endpoint.name
+        for app in apps
+        for endpoint in iter_endpoints(app)
+        if idempotency_key in find_dependencies(endpoint.route)
+        and not any(rule is anonymous or identifies_caller(rule) for rule in endpoint.rules)
+    ]
+    if names:
+        raise StartupError(
+            f"the users of {', '.join(names)} would share their idempotency keys and stored results: depend on a"
+            " function with `@access_rule` from dockyard.auth that returns `Caller(user_id)`, or add"
+            " `Security(anonymous)` if all clients may share them"
+        )
 
 
 class _ServiceApp(FastAPI):
@@ -194,18 +222,27 @@ class _ServiceApp(FastAPI):
 
     def build_middleware_stack(self) -> ASGIApp:
         """Put the request context outside the application's own middleware, which then sees the errors of routes."""
-        self.add_middleware(_ContextAndMetricsMiddleware, priority=self.state.priority)
+        self.add_middleware(
+            _ContextAndMetricsMiddleware, priority=self.state.priority, apps=[self, *find_mounted_apps(self)]
+        )
         return super().build_middleware_stack()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         scope[APP_KEY] = self
-        if self.dependency_overrides:
-            record_callers_of_overrides(self.dependency_overrides)
         reject = self.state.early_rejection
         if reject is not None and scope["type"] == "http" and (response := reject(scope)):
             await response(scope, receive, send)
         else:
             await super().__call__(scope, receive, send)
+
+    def frontend(self, path: str, **options: Any) -> None:
+        """Serve a frontend's files, if the application has an access rule. FastAPI does not list them as a route."""
+        if not find_rules(APIRoute("/", lambda: None, dependencies=self.router.dependencies)):
+            raise StartupError(
+                f"there is no access rule for the frontend {path}: call `frontend` on an"
+                " `APIRouter(dependencies=[Security(anonymous)])`, or one with another rule, and include that router"
+            )
+        super().frontend(path, **options)
 
     def openapi(self) -> dict[str, Any]:
         """Return FastAPI's OpenAPI document with the error responses added."""
@@ -253,15 +290,17 @@ def _metrics_router() -> APIRouter:
 class _ContextAndMetricsMiddleware:
     """ASGI middleware that sets the request context, records metrics and turns unhandled errors into 500."""
 
-    def __init__(self, app: ASGIApp, priority: Priority) -> None:
+    def __init__(self, app: ASGIApp, priority: Priority, apps: Sequence[FastAPI]) -> None:
         self._app = app
         self._priority = priority
+        self._apps = apps
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
             await self._app(scope, receive, send)
             return
         started_at = _monotonic()
+        record_callers_of_overrides(self._apps)
         # FastAPI puts the URL into the span. A query can have a token or a code, even if no route reads it.
         hidden = ("url.path", "url.query") if scope.get("query_string") else ("url.path",)
         trace.get_current_span().set_attributes(dict.fromkeys(hidden, "REDACTED"))
@@ -411,9 +450,16 @@ async def idempotency_key(
     if not media_type.endswith("json"):  # A form has been consumed, and an upload should not be buffered.
         return key
     target = ascii((request.method, request.scope["path"], request.scope["query_string"])).encode()
+    if not _has_caller(request.scope):
+        # The route may check a credential itself. Another user's equal request must then not count as a retry.
+        target += "".join([*request.headers.getlist("Authorization"), *request.headers.getlist("Cookie")]).encode()
     client_key = ClientKey(key)
     client_key.http_digest, client_key.first_uses = hashlib.sha256(target + await request.body()).digest(), {}
     return client_key
+
+
+def _has_caller(scope: Scope) -> bool:
+    return CALLER_KEY in scope or any(map(identifies_caller, find_rules(get_matched_route(scope))))
 
 
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]

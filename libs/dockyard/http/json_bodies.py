@@ -24,6 +24,8 @@ FEW_OBJECTS = 100
 EXACT_INTEGER_LIMIT = 2**53
 
 MALFORMED_BODY = "malformed-body"
+# The key of the ASGI scope with the innermost `JsonLimitsMiddleware`, which is the one that checks the body.
+_CHECKER_KEY = "dockyard.json_checker"
 
 
 class RequestBody(BaseModel):
@@ -194,11 +196,13 @@ class JsonLimitsMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request, and check its body when the route has read the last part."""
         parts: list[bytes] = []
+        scope[_CHECKER_KEY] = self
 
         async def receive_and_check() -> Message:
             message, route = await receive(), scope.get("route")
             is_unchecked = getattr(route, "body_field", None) and not isinstance(route, StrictJsonRoute)
-            if is_unchecked and message["type"] == "http.request" and may_be_json(scope):
+            is_innermost = scope[_CHECKER_KEY] is self
+            if is_unchecked and is_innermost and message["type"] == "http.request" and may_be_json(scope):
                 parts.append(message.get("body", b""))
                 if not message.get("more_body"):
                     _check_body(scope, b"".join(parts))

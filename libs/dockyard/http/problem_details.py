@@ -128,8 +128,9 @@ def problem_response(
     headers: Mapping[str, str] | None = None,
 ) -> Response:
     """Build an HTTP error response with a problem details body (RFC 9457) that includes the path and trace id."""
+    root_path = scope.get("app_root_path", scope.get("root_path", ""))  # Without the prefix of a mount.
     body = {
-        "type": f"{scope.get('root_path', '')}/problems/{code}",
+        "type": f"{root_path}/problems/{code}",
         "title": TITLES.get(status, "Error"),
         "status": status,
         "detail": detail,

@@ -340,4 +340,7 @@ def _result_codec(handler: Callable[..., Any]) -> Codec[Any]:
             " None, or one Pydantic model, dataclass or protobuf message"
         )
     refuse_personal_data(result_type, f"the result of {name_of(handler)}")
-    return codec_for(result_type)
+    try:
+        return codec_for(result_type)
+    except TypeError as error:
+        raise TypeError(f"the result of {name_of(handler)} is stored for retries: {error}") from error

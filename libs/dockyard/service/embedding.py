@@ -5,16 +5,26 @@ its background tasks, and the admin and gRPC ports, which all of the server's wo
 """
 
 import logging
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from typing import Annotated, Any, TypeVar
 
+from fastapi import FastAPI
 from opentelemetry import trace
 from pydantic import AnyUrl, Field, PostgresDsn, create_model
 from sqlalchemy import URL
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from dockyard.auth.declarations import find_mounted_apps, iter_endpoints
+from dockyard.auth.routes import APP_KEY, authenticate, record_callers_of_overrides
+from dockyard.auth.tokens import require_issuer
+from dockyard.errors import DockyardError
+from dockyard.http.app import require_owned_keys
+from dockyard.http.problem_details import on_dockyard_error, to_http_status, to_problem_response
 from dockyard.http.server import HttpServer
 from dockyard.runtime import failpoints
+from dockyard.runtime.request_context import BACKGROUND_CONTEXT, use_request_context
 from dockyard.runtime.settings import ServiceSettings, load_settings
 from dockyard.runtime.sockets import bind_http
 from dockyard.service.serve import ServiceComponents, create_admin_options, run_components
@@ -60,6 +70,65 @@ def fill_in_telemetry(name: str, settings: ServiceSettings) -> Iterator[None]:
             trace.set_tracer_provider(provider := create_tracer_provider(name))
             stack.callback(provider.force_flush)
         yield
+
+
+@contextmanager
+def attach(app: FastAPI, service_app: FastAPI, settings: ServiceSettings) -> Iterator[None]:
+    """Let the routes of an application and of its mounts use a service's access rules and limits during the block.
+
+    An application refuses `add_middleware` and ignores new exception handlers once its lifespan has begun, so this
+    wraps the middleware that it has built.
+    """
+    require_owned_keys(app)
+    if any(authenticate in endpoint.rules for endpoint in iter_endpoints(app)):
+        require_issuer(settings)
+    mounted_apps = find_mounted_apps(app)
+    for mounted in mounted_apps:
+        mounted.exception_handlers.setdefault(DockyardError, on_dockyard_error)
+    outer, inner = app.middleware_stack or app.build_middleware_stack(), app.router.middleware_stack
+    app.middleware_stack = _ContextMiddleware(outer, service_app, [app, *mounted_apps])
+    app.router.middleware_stack = _ProblemMiddleware(inner)
+    try:
+        yield
+    finally:
+        app.middleware_stack, app.router.middleware_stack = outer, inner
+
+
+@dataclass
+class _ContextMiddleware:
+    """ASGI middleware that starts each request without a caller. A server may pass on an earlier request's context."""
+
+    app: ASGIApp
+    service_app: FastAPI
+    apps: Sequence[FastAPI]
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope[APP_KEY] = self.service_app
+        record_callers_of_overrides(self.apps)
+        with use_request_context(BACKGROUND_CONTEXT):
+            await self.app(scope, receive, send)
+
+
+@dataclass
+class _ProblemMiddleware:
+    """ASGI middleware that responds to a `DockyardError` for which the application has no handler."""
+
+    app: ASGIApp
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        has_responded = False
+
+        async def send_and_record(message: Message) -> None:
+            nonlocal has_responded
+            has_responded = True
+            await send(message)
+
+        try:
+            await self.app(scope, receive, send_and_record)
+        except DockyardError as error:
+            if has_responded or to_http_status(error) == 500:
+                raise
+            await to_problem_response(error, scope)(scope, receive, send)
 
 
 @asynccontextmanager

@@ -207,8 +207,12 @@ class Service(Generic[S]):
     def context(self) -> ServiceContext:
         """The infrastructure of the current run. Raises `RuntimeError` if the service is not running."""
         if self._context is None:
-            remedy = ": enter `service.lifespan(app)` in the application's lifespan" if self._is_embedded else ""
-            raise RuntimeError(f"the service {self.name} is not running{remedy}")
+            remedy = (
+                "enter `service.lifespan(app)` in the application's lifespan"
+                if self._is_embedded
+                else "use it in a route or a handler, and in a test enter `service.running(settings)` first"
+            )
+            raise RuntimeError(f"the service {self.name} is not running: {remedy}")
         return self._context
 
     @property
@@ -866,23 +870,23 @@ class Service(Generic[S]):
         its own, and serves the admin and gRPC ports that the settings name. It does not serve `Service.app`.
 
         Args:
-            app: The application. Its routes can then use `authenticate` and `rate_limit`.
+            app: The outermost application. Its routes, and those of its mounts, can then use access rules and
+                `rate_limit`. A `DockyardError` for which it has no handler becomes a problem details response.
             migrate: Create or upgrade the framework's tables first, as `python -m dockyard PACKAGE migrate` does.
             **settings: Settings that replace the environment's, such as `database_url=engine.url`. The framework's
                 tables are in the schema `dockyard`, unless `database_schema` names another.
 
         Raises:
             InvalidSettingsError: If a setting is missing, unknown or invalid.
-            StartupError: If the service is not embedded, or its database or a port is not usable.
+            StartupError: If the service is not embedded, a route is unsafe, or its database or a port is not usable.
         """
         if not self._is_embedded:
             raise StartupError(f"to run {self.name} in your own application, pass `embedded=True` to `Service`")
         values = embedding.load_embedded_settings(self.settings_class, settings)
-        with embedding.fill_in_telemetry(self.name, values):
+        with embedding.fill_in_telemetry(self.name, values), embedding.attach(app, self.app, values):
             if migrate:
                 await migrate_service(self.process, values)
             async with self._build(values) as components, embedding.run_embedded(values, components):
-                app.state.dockyard_app = self.app
                 yield
 
     @property
@@ -934,6 +938,8 @@ class Service(Generic[S]):
                 self.admin_app.add_api_route(
                     FAILPOINT_PATH, put_failpoint, methods=["PUT"], dependencies=OPERATORS, include_in_schema=False
                 )
+            # This lifespan runs after the application's own, which may add routes.
+            self.app.include_router(APIRouter(lifespan=self._check_routes_again))
             init_request_metrics(self.app)
             init_request_metrics(self.admin_app)
             grpc_apis = context.get(self._create_grpc_apis)
@@ -963,6 +969,12 @@ class Service(Generic[S]):
                 f"there is no access rule for {', '.join(methods)}:"
                 " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
             )
+
+    @asynccontextmanager
+    async def _check_routes_again(self, app: FastAPI) -> AsyncIterator[None]:
+        require_access_rules(app)
+        prepare_apps(app)
+        yield
 
     def _create_grpc_apis(self, context: ServiceContext) -> GrpcApis:
         verifier, rate_limit = self.app.state.token_verifier, context.get(_create_default_rate_limit)

@@ -1,7 +1,8 @@
 """Tests that a service does not start while one of its routes or gRPC methods has no access rule."""
 
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, nullcontext
+from pathlib import Path
 from typing import Annotated, Any
 
 import pytest
@@ -9,15 +10,18 @@ from fastapi import APIRouter, Depends, FastAPI, Security
 from fastapi.security import APIKeyHeader
 from fastapi.staticfiles import StaticFiles
 from starlette.responses import Response
+from starlette.routing import BaseRoute
 
-from dockyard import Service
+from dockyard import IdempotencyKey, Service
 from dockyard.auth import Caller, access_rule, allow_anyone, allow_users, anonymous, authenticate, protect
+from dockyard.auth.declarations import require_access_rules
 from dockyard.db import migrate
 from dockyard.errors import StartupError
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE
 from dockyard.v1 import coordination_pb2_grpc
 from tests.conftest import DatabaseFactory
 from tests.running_service import run_service
+from tests.tokens import AUTH_SETTINGS
 
 
 @pytest.fixture
@@ -76,6 +80,46 @@ async def test_undeclared_route_stops_the_startup(
     remedy = "mount `protect" if "mount" in name else "a Starlette route" if "HEAD" in name else "add the dependency"
 
     with pytest.raises(StartupError, match=f"there is no access rule for {name}: {remedy}"):
+        async with run_service(service, url):
+            pass
+
+
+def test_a_route_of_an_unknown_class_needs_a_rule() -> None:
+    app = Service("lamps").app
+    app.routes.append(BaseRoute())
+
+    with pytest.raises(StartupError, match="there is no access rule"):
+        require_access_rules(app)
+
+
+async def test_a_route_that_a_lifespan_adds_needs_a_rule(url: str) -> None:
+    @asynccontextmanager
+    async def add_route(app: FastAPI) -> AsyncIterator[None]:
+        app.get("/lamps")(list_lamps)
+        yield
+
+    service = Service("lamps", app_options={"lifespan": add_route})
+    settings = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **AUTH_SETTINGS)
+    async with service.process.build(settings):
+        with pytest.raises(StartupError, match="there is no access rule for GET /lamps"):
+            async with service.app.router.lifespan_context(service.app):
+                pass
+
+
+def test_a_frontend_needs_a_rule(tmp_path: Path) -> None:
+    Service("lamps", app_options={"dependencies": [Security(authenticate)]}).app.frontend("/", directory=tmp_path)
+
+    with pytest.raises(StartupError, match="no access rule for the frontend /: call `frontend` on an `APIRouter"):
+        Service("lamps").app.frontend("/", directory=tmp_path)
+
+
+async def test_an_idempotency_key_needs_a_caller(url: str) -> None:
+    service = Service("lamps")
+
+    @service.app.post("/lamps", dependencies=[Security(APIKeyHeader(name="X-API-Key"))])
+    async def add_lamp(key: IdempotencyKey) -> None: ...
+
+    with pytest.raises(StartupError, match=r"users of POST /lamps would share their idempotency keys.*@access_rule"):
         async with run_service(service, url):
             pass
 

@@ -15,6 +15,7 @@ import pytest_asyncio
 from fastapi import (
     APIRouter,
     BackgroundTasks,
+    Cookie,
     Depends,
     FastAPI,
     Form,
@@ -25,6 +26,7 @@ from fastapi import (
     WebSocket,
 )
 from fastapi.middleware.cors import CORSMiddleware
+from fastapi.middleware.gzip import GZipMiddleware
 from fastapi.responses import PlainTextResponse, StreamingResponse
 from fastapi.routing import APIRoute
 from fastapi.security import OAuth2PasswordBearer
@@ -105,6 +107,15 @@ async def post_like(key: IdempotencyKey) -> None:
     await like(None, key=key)
 
 
+@service.command()
+async def greet(tx: Transaction, request: Caller) -> None: ...
+
+
+@app.post("/greetings", dependencies=OPEN)
+async def post_greeting(session: Annotated[str, Cookie()], key: IdempotencyKey) -> None:
+    await greet(sessions[session], key=key)
+
+
 @app.get("/albums/", dependencies=OPEN)
 async def list_albums(fail: str = "") -> list[str]:
     if fail:
@@ -175,7 +186,15 @@ router, gzip_router, mounted, bare = (
     FastAPI(),
     FastAPI(),
 )
-for target in (app.router, router, gzip_router, mounted.router):
+
+
+@mounted.middleware("http")
+async def read_body(request: Request, call_next: Callable[[Request], Awaitable[Response]]) -> Response:
+    await request.body()
+    return await call_next(request)
+
+
+for target in (app.router, router, gzip_router, mounted.router, bare.router):
     target.post("/json", dependencies=OPEN)(accept_json)
 router.get("/state", dependencies=OPEN)(show_state)
 mounted.get("/me", dependencies=USERS)(show_me)
@@ -185,6 +204,7 @@ app.include_router(router, prefix="/tight", dependencies=[Depends(JsonLimits(max
 app.include_router(gzip_router, prefix="/gzip")
 app.mount("/mounted", mounted)
 app.mount("/bare", protect(bare, Security(signed_in)))
+app.mount("/wrapped", protect(GZipMiddleware(bare), *OPEN))
 app.mount("/private", protect(files, Security(authenticate, scopes=["staff"])))
 
 
@@ -226,7 +246,8 @@ async def test_mounts_have_their_access_rules(client: httpx.AsyncClient) -> None
     senders = [{}, bearer("ada"), bearer("ada", "staff")]
     assert [(await client.get("/private/", headers=headers)).status_code for headers in senders] == [401, 403, 200]
     for path, headers in (("/mounted/me", bearer("ada")), ("/bare/me", ADA)):
-        assert (await client.get(path)).status_code == 401
+        refused = await client.get(path)
+        assert (refused.status_code, refused.json()["type"]) == (401, "/problems/unauthenticated")
         assert (await client.get(path, headers=headers)).json() == "ada"
 
 
@@ -263,9 +284,16 @@ async def test_an_override_of_a_rule_is_the_caller(client: httpx.AsyncClient, mo
     monkeypatch.setitem(app.dependency_overrides, authenticate, lambda: Caller("tester"))
     assert (await client.get("/me")).json() == "tester"
     assert (await client.get("/private/")).status_code == 200
+    monkeypatch.setitem(mounted.dependency_overrides, authenticate, lambda: Caller("guest"))
+    assert (await client.get("/mounted/me")).json() == "guest"
 
 
-@pytest.mark.parametrize("prefix", ["", "/included", "/gzip", "/mounted"])
+async def test_without_a_caller_another_credential_is_no_retry(client: httpx.AsyncClient) -> None:
+    responses = [await client.post("/greetings", headers=user | {"Idempotency-Key": "1"}) for user in (ADA, GRACE, ADA)]
+    assert [response.status_code for response in responses] == [200, 422, 200]
+
+
+@pytest.mark.parametrize("prefix", ["", "/included", "/gzip", "/mounted", "/wrapped"])
 async def test_every_route_has_the_json_limits(client: httpx.AsyncClient, prefix: str) -> None:
     async def post(content: bytes) -> int:
         response = await client.post(f"{prefix}/json", content=content, headers={"Content-Type": "application/json"})

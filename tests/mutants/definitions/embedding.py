@@ -7,6 +7,13 @@ NOT_COMMITTED = (f"{TESTS}::test_nothing_is_stored_or_started_unless_the_session
 
 MUTANTS = (
     Mutant(
+        "a request to an application sees an earlier request's caller",
+        "libs/dockyard/service/embedding.py",
+        "with use_request_context(BACKGROUND_CONTEXT):",
+        "if True:",
+        ("tests/integration/embedding/test_own_routes.py::test_no_request_sees_an_earlier_caller",),
+    ),
+    Mutant(
         "a saga starts although its savepoint was rolled back",
         UNIT,
         "if number <= self._committing_count:",
