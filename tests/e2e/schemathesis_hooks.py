@@ -29,6 +29,8 @@ UNIQUE_FIELDS: Mapping[str, tuple[str, str]] = {
 }
 # Nor can it express that this query parameter must be a version number or a valid timestamp.
 AS_OF_PARAMETER = "as_of"
+# The start of the problem's detail if a signal does not have the type for which its saga is waiting at that moment.
+WRONG_SIGNAL = "the signal for "
 
 
 @schemathesis.check
@@ -40,7 +42,9 @@ def accepts_documented_requests(context: CheckContext, response: Response, case:
     try:
         return positive_data_acceptance(context, response, case)
     except RejectedPositiveData:
-        if response.json()["code"] in STATE_DEPENDENT_CODES or _breaks_rule_outside_schema(case):
+        problem = response.json()
+        depends_on_state = problem["code"] in STATE_DEPENDENT_CODES or problem["detail"].startswith(WRONG_SIGNAL)
+        if depends_on_state or _breaks_rule_outside_schema(case):
             return None
         raise
 
