@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import is_dataclass
 from datetime import datetime
 from functools import cache, cached_property
 from types import NoneType
@@ -213,6 +214,14 @@ def find_change(sent: Any, received: Any, *, exact: bool = False) -> str:
         if change := find_change(item, after[key], exact=exact):
             return f".{key}{change}"
     return ""
+
+
+def fill_defaults(value: Any) -> None:
+    """Store the defaults of decoded dataclasses in their instances. Otherwise msgspec encodes them without these."""
+    for name, item in (_parts(value) or {}).items():
+        if is_dataclass(value) and hasattr(value, "__dict__"):
+            vars(value).setdefault(name, item)
+        fill_defaults(item)
 
 
 def _parts(value: Any) -> Mapping[Any, Any] | None:

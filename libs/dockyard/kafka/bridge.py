@@ -37,6 +37,7 @@ class KafkaBridge:
         self._settings = service.resource(lambda _: settings or load_settings(KafkaSettings))
         service.resource(self._start)
         self._imports: dict[str, dict[str, ImportHandler]] = {}
+        self._writer: Callable[[], KafkaWriter] | None = None
 
     def export(
         self, topic: Topic, event_type: type, *more_types: type, to: str, convert: Callable[[Any], Any] | None = None
@@ -48,8 +49,8 @@ class KafkaBridge:
             event_type: The type of the events to export.
             *more_types: Further types.
             to: The Kafka topic.
-            convert: Returns the public event for an event, or None to leave it out. It must give equal results for
-                equal events. The name of the public event's type is the CloudEvent's `type`.
+            convert: Returns the public event for an event, or None to leave it out. It is called several times for
+                an event, and must give equal results. The name of the result's type is the CloudEvent's `type`.
 
         Raises:
             TypeError: If a type that would be written has a field that is marked as personal data.
@@ -57,13 +58,15 @@ class KafkaBridge:
         returned = convert and inspect.signature(convert, eval_str=True).return_annotation
         for exported in [returned] if convert else [event_type, *more_types]:
             _refuse_personal_data(exported)
-        writer = self._service.resource(self._open_writer)
+        writer = self._writer = self._writer or self._service.resource(self._open_writer)
+        # The handler must not leave events out itself: whenever it returns, Kafka counts as available.
+        when = (lambda event: convert(event) is not None) if convert else None
 
-        @self._service.subscribe_external(topic, event_type, *more_types, name=f"kafka.{_check_name(to).lower()}")
+        @self._service.subscribe_external(topic, event_type, *more_types, name=f"kafka.{_check_name(to)}", when=when)
         async def export_to_kafka(delivery: Delivery, event: Any) -> None:
-            if (public := convert(event) if convert else event) is not None:
-                _refuse_personal_data(type(public))
-                await writer().send(to, to_record(delivery, public, self._settings().namespace))
+            public = convert(event) if convert else event
+            _refuse_personal_data(type(public))
+            await writer().send(to, to_record(delivery, public, self._settings().namespace))
 
     def subscribe(
         self,

@@ -49,7 +49,7 @@ PRODUCER_CONFIG: dict[str, Any] = {
     "enable.idempotence": True,
     # The partitioner of the Java client. The default is another one.
     "partitioner": "murmur2_random",
-    # The client then drops the record, so that it cannot arrive after its retry and the next events of its key.
+    # The client then stops sending the record, so that it does not follow its retry and the next events of its key.
     "delivery.timeout.ms": REQUEST_TIMEOUT_SECONDS * 1000,
     # Kafka refuses a whole batch, so a large record must be alone in its own.
     "batch.size": 16_384,

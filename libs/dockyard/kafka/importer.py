@@ -181,6 +181,7 @@ class Importer:
             work = partial(_decode_and_call, handler, unit, delivery)
             call = HandlerCall(name_of(handler.function), work, handler.timeout_seconds)
             await run_handler(self._context.settings, connection, call)
+        unit.is_closed = True
         unit.after_commit(metrics.EVENTS_CONSUMED.labels(self.group, self.topic).inc)
         return unit.notify_committed
 

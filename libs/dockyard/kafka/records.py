@@ -10,7 +10,6 @@ from google.protobuf.message import Message
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.external_subscriber import Delivery
 from dockyard.payloads import codec_for, to_safe_text
-from dockyard.telemetry.tracing import parse_trace_id
 
 T = TypeVar("T")
 
@@ -54,7 +53,7 @@ class _Envelope(msgspec.Struct):
     id: str
     source: str
     type: Annotated[str, msgspec.Meta(min_length=1)]
-    traceparent: str = ""
+    traceparent: str | None = None
     data: msgspec.Raw = msgspec.Raw()
     data_base64: bytes | None = None
 
@@ -63,8 +62,6 @@ def to_record(delivery: Delivery, event: Any, namespace: str) -> KafkaRecord:
     """Convert an event to a CloudEvent in the binary mode of the Kafka protocol binding."""
     event_type: type = type(event)
     codec = codec_for(event_type)
-    # An untraced event has a placeholder, which would turn tracing off in the readers too.
-    traceparent = delivery.traceparent if parse_trace_id(delivery.traceparent) else ""
     headers = {
         "content-type": "application/protobuf" if isinstance(event, Message) else "application/json",
         "ce_specversion": "1.0",
@@ -73,9 +70,9 @@ def to_record(delivery: Delivery, event: Any, namespace: str) -> KafkaRecord:
         "ce_type": codec.name,
         "ce_subject": delivery.key,
         "ce_time": delivery.time.isoformat(),
-        "ce_traceparent": traceparent,
+        "ce_traceparent": delivery.traceparent,
         # OpenTelemetry's instrumentations read this one.
-        "traceparent": traceparent,
+        "traceparent": delivery.traceparent,
     }
     encoded = {name: value.encode() for name, value in headers.items() if value}
     return KafkaRecord(delivery.key.encode(), codec.encode(event), encoded)
@@ -97,7 +94,7 @@ def to_delivery(record: KafkaRecord, topic: str, stream: str, offset: int) -> De
         # A record without a key has no order, so its failure must not block others.
         subject=_to_attribute(_to_text(record.key)) or position,
         time="",
-        traceparent=_to_attribute(envelope.traceparent),
+        traceparent=_to_attribute(envelope.traceparent or ""),
         data=envelope.data_base64 or bytes(envelope.data),
         stream=stream,
         number=offset + 1,

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 import httpx
+from opentelemetry.context import Context
 
 from dockyard.core.context import ServiceContext
 from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, UnavailableError, UnknownContractError
@@ -38,12 +39,13 @@ from dockyard.messaging.redelivery import (
 from dockyard.messaging.retry_queue import ERROR_LENGTH_MAX
 from dockyard.messaging.subscriptions import EventSelector, KnownTypes
 from dockyard.messaging.tracing import process_spans
-from dockyard.payloads import describe_exception, to_safe_text
+from dockyard.payloads import describe_exception, fill_defaults, to_safe_text
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.runtime.retry_loop import retry_forever
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import parse_trace_id, restore_context, use_context
 
 # How much longer than the handler's timeout a lease lasts. It covers the statements before and after the call.
 LEASE_MARGIN_SECONDS = 5.0
@@ -51,13 +53,16 @@ LEASE_MARGIN_SECONDS = 5.0
 OUTAGE_PAUSE_SECONDS = 1.0
 # How long one key's destination may be unavailable, while other keys are delivered, before its failures count.
 KEY_OUTAGE_SECONDS_MAX = 86_400.0
+# No such failure counts for this long after a start, or after this long without a success. An outside system that is
+# back from an outage may refuse much of the backlog at first.
+RECOVERY_SECONDS = 3600.0
 # Shorter than `ROLLOUT_WAIT_SECONDS`, so that a queue that waits does not look abandoned.
 RETRY_AFTER_SECONDS_MAX = 300.0
 # The pause after a scan that found nothing to deliver, so that many blocked keys do not keep the database busy.
 EMPTY_SCAN_PAUSE_SECONDS = 0.01
 ABANDONED_CHECK_INTERVAL_SECONDS = 60.0
 
-_NAME = re.compile(r"[a-z][a-z0-9._-]{0,99}")
+_NAME = re.compile(r"[A-Za-z][A-Za-z0-9._-]{0,254}")
 
 log = get_logger(__name__)
 
@@ -101,8 +106,8 @@ class ExternalSubscription:
         check_timeout(self.timeout_seconds)
         if not _NAME.fullmatch(self.name):
             raise ValueError(
-                f"the subscriber name {self.name!r} is invalid; use up to 100 lower-case letters, digits, '.', '_'"
-                " and '-', starting with a letter"
+                f"the subscriber name {self.name!r} is invalid; use up to 255 letters, digits, '.', '_' and '-',"
+                " starting with a letter"
             )
         if self.concurrency_max < 1:
             raise ValueError(f"concurrency_max must be at least 1, not {self.concurrency_max}")
@@ -135,7 +140,7 @@ class ExternalSubscriber:
         # The results that are not stored yet.
         self._delivered: list[LeasedMessage] = []
         self._failed: list[FailedDelivery] = []
-        self._succeeded_at = -math.inf
+        self._succeeded_at = self._recovered_at = -math.inf
         # The state of the current pass over the keys.
         self._next_key = ""
         self._next_pass_at = 0.0
@@ -223,11 +228,18 @@ class ExternalSubscriber:
             return
         if (seconds := min(subscription.timeout_seconds, deadline - self._clock.monotonic())) <= 0:
             raise UnavailableError("the message's lease ended before its delivery began")
+        fill_defaults(payload)
+        # An untraced event has a placeholder, which would turn tracing off in the outside system too.
+        traceparent = event.traceparent if parse_trace_id(event.traceparent) else ""
         time = datetime.fromisoformat(event.time)
-        delivery = Delivery(event.id, event.subject, event.type, event.source, time, event.traceparent)
-        call = HandlerCall(name_of(subscription.handler), partial(subscription.handler, delivery, payload), seconds)
+        delivery = Delivery(event.id, event.subject, event.type, event.source, time, traceparent)
+        with use_context(restore_context(traceparent) if traceparent else Context()):
+            call = HandlerCall(name_of(subscription.handler), partial(subscription.handler, delivery, payload), seconds)
         await run_handler(self._context.settings, None, call)
-        self._succeeded_at = self._clock.monotonic()
+        now = self._clock.monotonic()
+        if now - self._succeeded_at > RECOVERY_SECONDS:
+            self._recovered_at = now
+        self._succeeded_at = now
 
     async def _assess_failure(self, message: LeasedMessage, error: Exception) -> FailedDelivery:
         """Decide whether a failure counts towards a dead letter, and when to retry. Pause if an outage explains it."""
@@ -237,7 +249,8 @@ class ExternalSubscriber:
         elif isinstance(transient, UnknownContractError):
             counts = message.failing_seconds > ROLLOUT_WAIT_SECONDS
         elif self._clock.monotonic() - self._succeeded_at < BACKOFF_SECONDS_MAX:
-            counts = message.failing_seconds > KEY_OUTAGE_SECONDS_MAX
+            has_recovered = self._clock.monotonic() - self._recovered_at > RECOVERY_SECONDS
+            counts = has_recovered and message.failing_seconds > KEY_OUTAGE_SECONDS_MAX
         else:
             counts = False
             await self._clock.sleep(OUTAGE_PAUSE_SECONDS)

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
+from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
@@ -21,18 +22,19 @@ from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, Records
 from aiokafka.partitioner import DefaultPartitioner
 from cloudevents.core.bindings import kafka as binding
 from cloudevents.core.v1.event import CloudEvent
+from fastapi import FastAPI
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from dockyard.kafka import KafkaSettings
 from dockyard.runtime import lag_registry
 from dockyard_cli import HOST, free_port
 from dockyard_cli.local.options import PlatformOptions
-from tests.conftest import PlatformFactory
+from tests.conftest import DatabaseFactory, PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import STOCK
 from tests.forked_service import ForkedService, is_ready
 from tests.integration.kafka.broker import JARS, PASSWORD, USER, Broker
-from tests.integration.kafka.relay import READINGS, Reading, create_relay
+from tests.integration.kafka.relay import CREATE_EFFECTS, READINGS, Reading, create_relay
 from tests.redis_namespace import NAMESPACE
 from tests.running_service import RunningService, rows, run_service
 from tests.tokens import ISSUER
@@ -156,6 +158,9 @@ async def test_every_message_crosses_the_bridge_through_kills_rebalances_and_a_r
         await produce(broker, "crashes.in", range(first, first + 1000), headers=[("traceparent", TRACEPARENT)])
         await wait_for_effects(database, first + 100)
 
+    def check_ready() -> None:
+        assert is_ready(first.url) and is_ready(second.url)
+
     await create_topics(broker, "crashes.in", "crashes.out")
     first, second = (create_replica(broker, database, clean_redis, tmp_path / f"{name}.log") for name in "ab")
     try:
@@ -174,7 +179,8 @@ async def test_every_message_crosses_the_bridge_through_kills_rebalances_and_a_r
         broker.kill()
         second.kill()
         second.start()
-        assert is_ready(first.url) and is_ready(second.url)
+        # A single probe can time out on a busy machine.
+        eventually(check_ready)
         broker.start()
         await interrupt(4000)
         first.kill()
@@ -188,10 +194,10 @@ async def test_every_message_crosses_the_bridge_through_kills_rebalances_and_a_r
     for (numbers,) in await rows(database, "SELECT array_agg(number ORDER BY position) FROM effects GROUP BY key"):
         assert numbers == sorted(numbers)
     assert await rows(database, "SELECT error FROM deferred_messages WHERE parked") == []
-    check_exported(records, 5000)
+    check_exported(records, 5000, frozen_before=3000)
 
 
-def check_exported(records: Sequence[Any], count: int) -> None:
+def check_exported(records: Sequence[Any], count: int, frozen_before: int) -> None:
     exported, ids = defaultdict(list), defaultdict(set)
     for record in records:
         event = parse(record)
@@ -199,8 +205,11 @@ def check_exported(records: Sequence[Any], count: int) -> None:
         ids[event.get_data()["number"]].add(event.get_id())
         assert TRACE_ID in event.get_extension("traceparent")
     assert sorted(ids) == list(range(count)) and all(len(copies) == 1 for copies in ids.values())
-    # A replica that wakes up from a freeze can send a second copy of an event after later ones.
-    assert all(list(dict.fromkeys(numbers)) == sorted(set(numbers)) for numbers in exported.values())
+    for numbers in exported.values():
+        assert list(dict.fromkeys(numbers)) == sorted(set(numbers))
+        # A copy follows its original directly, except for the one of each key that the frozen replica was sending.
+        late = [number for number, newest in zip(numbers, accumulate(numbers, max), strict=True) if number < newest]
+        assert len(late) <= 1 and all(number < frozen_before for number in late), numbers
 
 
 async def test_an_aborted_record_has_no_effect(broker: Broker, run_relay: RelayFactory, database: str) -> None:
@@ -209,6 +218,42 @@ async def test_an_aborted_record_has_no_effect(broker: Broker, run_relay: RelayF
     await produce(broker, "aborted.in", [1])
     async with run_relay("aborted"):
         assert await wait_for_effects(database, 1) == [1]
+
+
+async def test_a_header_name_that_is_not_utf8_makes_a_dead_letter(
+    broker: Broker, run_relay: RelayFactory, database: str
+) -> None:
+    class Latin1(str):
+        __slots__ = ()
+
+        def encode(self, *_: Any, **__: Any) -> bytes:
+            return super().encode("latin-1")
+
+    await create_topics(broker, "header.in", "header.out", partitions=1)
+    await produce(broker, "header.in", [0], headers=[(Latin1("ÿ"), b"a")])
+    await produce(broker, "header.in", [1])
+    async with run_relay("header") as relay:
+        assert "not UTF-8" in (await wait_for_dead_letter(relay))["error"]
+        assert await wait_for_effects(database, 1) == [1]
+
+
+async def test_the_workers_of_an_embedded_service_share_the_bridge(
+    broker: Broker, make_database: DatabaseFactory, clean_redis: str
+) -> None:
+    def run_worker() -> AbstractAsyncContextManager[None]:
+        service = create_relay(
+            "embedded", KafkaSettings(servers=broker.address, namespace="test", tls=False), embedded=True
+        )
+        return service.lifespan(
+            FastAPI(), migrate=True, database_url=url, redis_url=clean_redis, redis_namespace=NAMESPACE
+        )
+
+    await rows(url := await make_database("application"), CREATE_EFFECTS)
+    await create_topics(broker, "embedded.in", "embedded.out")
+    async with run_worker(), run_worker():
+        await produce(broker, "embedded.in", range(100), headers=[("traceparent", TRACEPARENT)])
+        check_exported(await consume(broker, "embedded.out", 100), 100, frozen_before=0)
+    assert await wait_for_effects(url, 100) == list(range(100))
 
 
 async def test_keys_are_partitioned_as_in_the_java_client(broker: Broker, run_relay: RelayFactory) -> None:

@@ -7,6 +7,7 @@ from sqlalchemy import text
 from dockyard import Service, Topic, Transaction
 from dockyard.kafka import KafkaBridge, KafkaMessage, KafkaSettings
 
+CREATE_EFFECTS = "CREATE TABLE effects (position serial, key text, number int, note text)"
 INSERT_EFFECT = text("INSERT INTO effects (key, number, note) VALUES (:key, :number, :note)")
 
 
@@ -24,9 +25,11 @@ async def store(tx: Transaction, message: KafkaMessage[Reading]) -> None:
     await tx.session.execute(INSERT_EFFECT, {"key": message.key, "number": reading.number, "note": reading.note})
 
 
-def create_relay(prefix: str, settings: KafkaSettings | None = None, *, skip_existing: bool = False) -> Service:
+def create_relay(
+    prefix: str, settings: KafkaSettings | None = None, *, skip_existing: bool = False, embedded: bool = False
+) -> Service:
     """Declare a service that reads the Kafka topic `PREFIX.in`, and writes `PREFIX.out`."""
-    service = Service("relay")
+    service = Service("relay", embedded=embedded)
     service.publishes(READINGS)
     kafka = KafkaBridge(service, settings)
     kafka.export(READINGS, Reading, to=f"{prefix}.out")

@@ -12,17 +12,20 @@ import pytest
 from pydantic import BaseModel, ValidationError
 from sqlalchemy import text
 
-from dockyard import Personal, Service, Topic, Transaction, UnavailableError
+from dockyard import InDoubtError, Personal, Saga, SagaRun, Service, Topic, Transaction, UnavailableError
+from dockyard.db.connection import Connection
 from dockyard.erasure.eraser import Eraser
 from dockyard.errors import StartupError
-from dockyard.kafka import KafkaBridge, KafkaMessage, KafkaSettings, importer
+from dockyard.kafka import KafkaBridge, KafkaMessage, KafkaSettings, client, importer
 from dockyard.kafka.importer import Importer, ImportHandler
 from dockyard.kafka.records import KafkaRecord
-from dockyard.messaging import redelivery
+from dockyard.messaging import external_subscriber, redelivery
 from dockyard.messaging.inbox import AlreadyConsumedError
 from dockyard.payloads import codec_for
-from tests.integration.kafka.relay import Reading, store
+from tests.integration.kafka.relay import READINGS, Reading, store
+from tests.redis_namespace import NAMESPACE
 from tests.running_service import RunningService, run_service
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SETTINGS = KafkaSettings(servers="127.0.0.1:1", namespace="test")
 STRUCTURED = {"content-type": b"application/cloudevents+json; charset=utf-8"}
@@ -60,9 +63,11 @@ class Import:
 
 
 @asynccontextmanager
-async def importing(database: str, functions: Mapping[str, Any]) -> AsyncIterator[Import]:
+async def importing(
+    database: str, functions: Mapping[str, Any], service: Service[Any] | None = None
+) -> AsyncIterator[Import]:
     handlers = {name: ImportHandler(function, codec_for(Reading), False, 60) for name, function in functions.items()}
-    async with run_service(Service("relay"), database) as running:
+    async with run_service(service or Service("relay"), database, background_tasks=bool(service)) as running:
         yield Import(running, handlers)
 
 
@@ -148,11 +153,55 @@ async def test_a_lost_database_connection_makes_no_dead_letter(database: str) ->
         assert await test.effects() == [("a", 0)]
 
 
+async def test_a_commit_in_doubt_does_not_queue_the_record_again(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    commit = Connection.commit
+
+    async def lose_response(connection: Connection) -> None:
+        monkeypatch.setattr(Connection, "commit", commit)
+        await commit(connection)
+        raise InDoubtError("the connection was lost")
+
+    async with importing(database, {"*": store}) as test:
+        replica = await test.join()
+        monkeypatch.setattr(Connection, "commit", lose_response)
+        with pytest.raises(AlreadyConsumedError):
+            await replica.handle(0, 0, reading(0))
+        assert await test.effects() == [("a", 0)]
+        assert await test.running.rows("SELECT FROM deferred_messages") == []
+
+
+async def test_a_handler_starts_a_saga_and_cannot_use_its_transaction_later(database: str) -> None:
+    service: Service[Any] = Service("relay")
+    service.publishes(READINGS)
+    saga = Saga("bill", input=Reading)
+    transactions, saga_ids = [], []
+
+    @saga.local(compensate=False)
+    async def bill(tx: Transaction, run: SagaRun[Reading]) -> None:
+        await store(tx, KafkaMessage(run.input, "billed", "", ""))
+
+    sagas = service.coordinator(saga)
+
+    async def handle(tx: Transaction, message: KafkaMessage[Reading]) -> None:
+        transactions.append(tx)
+        saga_ids.append(tx.new_id("bill"))
+        sagas.start(tx, saga, saga_ids[0], message.value)
+
+    async with importing(database, {"*": handle}, service) as test:
+        await (await test.join()).handle(0, 0, reading(7))
+        assert (await sagas.wait(saga_ids[0], WAIT_TIMEOUT_SECONDS)).state == "completed"
+        assert await test.effects() == [("billed", 7)]
+        with pytest.raises(RuntimeError, match="this transaction has ended"):
+            transactions[0].publish(READINGS, Reading(8))
+
+
 async def test_cloudevents_reach_the_handler_of_their_type_once(database: str) -> None:
-    envelope = {"specversion": "1.0", "id": "1", "source": "/meters", "type": "read", "data": {"number": 1}}
+    envelope = {"id": "1", "source": "/meters", "type": "read", "traceparent": None, "data": {"number": 1}}
     records = [
         reading(1, id="1", source="/meters", type="read"),
-        KafkaRecord(b"a", json.dumps(envelope).encode(), STRUCTURED),
+        KafkaRecord(b"a", json.dumps({"specversion": "1.0", **envelope}).encode(), STRUCTURED),
         reading(2, id="2", source="/meters", type="installed"),
         # A producer's mistake, which must not lose the event.
         reading(3, id="1", source="/meters", type="read"),
@@ -204,6 +253,38 @@ async def test_an_erasure_reaches_a_failed_message(database: str) -> None:
         assert await running.rows("SELECT data, error FROM deferred_messages") == [
             (b'{"street":null}', "personal data was erased")
         ]
+
+
+async def test_events_that_are_left_out_do_not_hide_an_outage(
+    database: str, clean_redis: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(client.PRODUCER_CONFIG, "delivery.timeout.ms", 10)
+    for name, seconds in {"OUTAGE_PAUSE_SECONDS": 0, "RECOVERY_SECONDS": 0, "KEY_OUTAGE_SECONDS_MAX": -1}.items():
+        monkeypatch.setattr(external_subscriber, name, seconds)
+    service: Service[Any] = Service("relay")
+    service.publishes(READINGS)
+    KafkaBridge(service, SETTINGS).export(
+        READINGS, Reading, to="odd", convert=lambda event: event if event.number % 2 else None
+    )
+    redis: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": NAMESPACE}
+    async with run_service(service, database, background_tasks=True, **redis) as running:
+        async with service.transaction() as tx:
+            for number in range(2):
+                tx.publish(READINGS, Reading(number), key="a")
+        await until(lambda: running.rows("SELECT FROM deferred_messages WHERE error <> ''"))
+        assert await running.rows("SELECT failures FROM deferred_messages") == [(0,)]
+
+
+async def test_exports_have_a_queue_each_and_share_one_producer(database: str) -> None:
+    service: Service[Any] = Service("relay")
+    other = Topic("other", events=[Reading], publishers=["relay"], subscribers=["relay"])
+    kafka = KafkaBridge(service, SETTINGS)
+    for topic, to in [(READINGS, "all"), (other, "all"), (READINGS, "All"), (READINGS, "x" * 249)]:
+        kafka.export(topic, Reading, to=to)
+    assert len(service.declared_external_subscribers) == 4
+    async with run_service(service, database) as running:
+        # Each producer occupies one of the few threads that the application also needs, for example to resolve names.
+        assert [getattr(task, "__qualname__", "") for task in running.context.tasks].count("KafkaWriter.run") == 1
 
 
 def test_personal_data_cannot_be_exported() -> None:

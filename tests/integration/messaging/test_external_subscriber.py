@@ -6,20 +6,25 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Annotated, Any
 
 import httpx
+import msgspec
 import pytest
 import pytest_asyncio
+from redis.asyncio import Redis
 
-from dockyard import Service, ServiceSettings, Topic, Transaction, UnavailableError
+from dockyard import Personal, Service, ServiceSettings, Topic, Transaction, UnavailableError
+from dockyard.db import migrate
+from dockyard.erasure.eraser import Eraser
 from dockyard.messaging import Delivery, external_subscriber
 from dockyard.messaging.delivery_queue import DeliveryQueue, FailedDelivery, park_abandoned
 from dockyard.runtime import reported_lags
-from dockyard.telemetry.tracing import current_traceparent, parse_trace_id, restore_context, use_context
+from dockyard.telemetry.tracing import UNTRACED, current_traceparent, parse_trace_id, restore_context, use_context
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts
+from tests.conftest import DatabaseFactory
 from tests.integration.messaging.conftest import ServiceFactory
 from tests.running_service import RunningService, rows, run_service
 from tests.waiting import until
@@ -139,11 +144,92 @@ async def test_calls_are_bounded_hold_no_connection_and_continue_the_trace(syste
     }
 
 
+@dataclass(frozen=True)
+class Tagged:
+    tag: str = "none"
+
+
+@dataclass(frozen=True)
+class Filed:
+    tags: list[Tagged]
+    number: int = 1
+
+
+async def test_an_outside_system_gets_every_field_and_no_placeholder_for_a_trace(system: System) -> None:
+    bodies: asyncio.Queue[tuple[str, str, bytes]] = asyncio.Queue()
+
+    async def deliver(delivery: Delivery, event: Filed) -> None:
+        bodies.put_nowait((delivery.traceparent, current_traceparent(), msgspec.json.encode(event)))
+
+    topic = Topic("notes", events=[Filed], publishers=["notes"], subscribers=["notes"])
+    async with system.run(system.declare(deliver, topic)) as running:
+        with use_context(UNTRACED):
+            async with running.service.transaction() as tx:
+                tx.publish(topic, msgspec.json.decode(b'{"tags": [{}]}', type=Filed), key="a")
+        assert await bodies.get() == ("", "", b'{"tags":[{"tag":"none"}],"number":1}')
+
+
+@dataclass(frozen=True)
+class Moved:
+    number: int
+    street: Annotated[str | None, Personal()]
+
+
+async def test_an_erasure_during_an_outage_clears_queued_events_and_dead_letters(
+    system: System, make_database: DatabaseFactory
+) -> None:
+    received = []
+
+    async def deliver(delivery: Delivery, event: Moved) -> None:
+        if system.errors:
+            raise ValueError(event.street) if delivery.key == "ada" else UnavailableError("down")
+        received.append((delivery.key, event))
+
+    async def has_arrived() -> bool:
+        return len(received) == 3
+
+    topic = Topic("notes", events=[Moved], publishers=["notes"], subscribers=["notes"])
+    service, system.errors = system.declare(deliver, topic), {"all": UnavailableError("down")}
+    service.erasure()
+    system.settings = system.settings.model_copy(update={"database_url": await make_database("notes")})
+    await migrate(system.settings.database_url, schema="own", service="notes")
+    async with system.run(service, database_schema="own") as running:
+        async with service.transaction() as tx:
+            for number, key in enumerate(["ada", "ada", "grace"]):
+                tx.publish(topic, Moved(number, f"the street of {key}"), key=key)
+        await until(lambda: system.rows("SELECT FROM own.deferred_messages WHERE parked"))
+        await until(lambda: system.rows("SELECT FROM own.outbox HAVING count(*) = 0"))
+        await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
+        assert "street of ada" not in str(await system.rows("TABLE own.deferred_messages"))
+        system.errors.clear()
+        await system.rows("UPDATE own.deferred_messages SET parked = false")
+        await until(has_arrived)
+    assert sorted(received, key=lambda item: item[0]) == [
+        ("ada", Moved(0, None)),
+        ("ada", Moved(1, None)),
+        ("grace", Moved(2, "the street of grace")),
+    ]
+
+
+async def test_a_refill_of_redis_repeats_and_loses_no_event(system: System) -> None:
+    # The absent subscriber keeps every event in the outbox, so the refill includes those that were delivered.
+    topic = Topic("notes", events=[Noted], publishers=["notes"], subscribers=["notes", "absent"])
+    async with system.run(system.declare(topic=topic)) as running, Redis.from_url(system.settings.redis_url) as redis:
+        for number in range(3):
+            async with running.service.transaction() as tx:
+                tx.publish(topic, Noted(number), key="a")
+            if number == 1:
+                await redis.flushdb()
+            else:
+                await system.wait_for(a=list(range(number + 1)))
+
+
 async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
     system: System, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", 8)
     monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
+    monkeypatch.setattr(external_subscriber, "RECOVERY_SECONDS", 0)
     monkeypatch.setattr(external_subscriber, "BACKOFF_SECONDS_MAX", 0.01)
     unavailable = httpx.HTTPStatusError(
         "a secret URL", request=httpx.Request("POST", "/"), response=httpx.Response(502)
@@ -213,7 +299,12 @@ async def test_a_key_that_is_down_for_a_day_while_others_work_becomes_a_dead_let
         await publish(running, a=[1], b=[1])
         await system.wait_for_attempts(3, "a")
         await system.wait_for(b=[1])
-        assert await system.rows("SELECT max(failures) FROM deferred_messages") == [(0,)]
+        # Neither a long outage that has just ended nor a short one of this key is enough.
+        for key_outage_seconds, recovery_seconds in [(0, 3600), (3600, 0)]:
+            monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", key_outage_seconds)
+            monkeypatch.setattr(external_subscriber, "RECOVERY_SECONDS", recovery_seconds)
+            await system.wait_for_attempts(len(system.attempts) + 1, "a")
+            assert await system.rows("SELECT max(failures) FROM deferred_messages") == [(0,)]
         monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
         await system.rows("UPDATE deferred_messages SET failures = 4")
         await until(lambda: system.rows("SELECT FROM deferred_messages WHERE parked"))

@@ -27,4 +27,11 @@ MUTANTS = (
         "if False:",
         (f"{TESTS}::test_personal_data_cannot_be_exported",),
     ),
+    Mutant(
+        "an event that is left out of an export counts as a delivery during an outage",
+        "libs/dockyard/kafka/bridge.py",
+        ", when=when)",
+        ")",
+        (f"{TESTS}::test_events_that_are_left_out_do_not_hide_an_outage",),
+    ),
 )
