@@ -9,7 +9,8 @@ from pathlib import Path
 import trustme
 from cryptography.hazmat.primitives import serialization
 
-from dockyard_cli import HOST, ChildProcessCommand, free_port, start_child
+from dockyard_cli import HOST, ChildProcessCommand, start_child
+from dockyard_cli.local.ports import PortReservations
 from tests.server_processes import wait_ready
 
 JARS = Path(sys.prefix) / "servers" / "kafka"
@@ -23,7 +24,10 @@ class Broker:
 
     def __init__(self, directory: Path) -> None:
         self.ca = trustme.CA()
-        self.addresses = {name: f"{HOST}:{free_port()}" for name in ("PLAINTEXT", "SSL", "SASL_SSL", "CONTROLLER")}
+        # Without a reservation, another test run can take a port while the broker starts or is down.
+        self.ports = PortReservations()
+        listeners = ("PLAINTEXT", "SSL", "SASL_SSL", "CONTROLLER")
+        self.addresses = {name: f"{HOST}:{self.ports.reserve_or_pick(0)}" for name in listeners}
         self.address = self.addresses["PLAINTEXT"]
         self._directory = directory
         self._config = directory / "server.properties"

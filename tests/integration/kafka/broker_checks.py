@@ -5,8 +5,11 @@ The stage `kafka` of `make check-all` runs them.
 
 import asyncio
 import json
+import os
 import shutil
 import signal
+import subprocess
+import sys
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -27,12 +30,13 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from dockyard.kafka import KafkaSettings
 from dockyard.runtime import lag_registry
-from dockyard_cli import HOST, free_port
+from dockyard_cli import HOST
 from dockyard_cli.local.options import PlatformOptions
 from tests.conftest import DatabaseFactory, PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import STOCK
 from tests.forked_service import ForkedService, is_ready
+from tests.integration.kafka import write_bad_header
 from tests.integration.kafka.broker import JARS, PASSWORD, USER, Broker
 from tests.integration.kafka.relay import CREATE_EFFECTS, READINGS, Reading, create_relay
 from tests.redis_namespace import NAMESPACE
@@ -58,6 +62,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
         yield broker
     finally:
         broker.kill()
+        broker.ports.release()
 
 
 @pytest.fixture
@@ -138,9 +143,9 @@ async def wait_for_dead_letter(relay: RunningService) -> dict[str, Any]:
 
 
 def create_replica(broker: Broker, database: str, redis_url: str, log: Path) -> ForkedService:
-    port = free_port()
+    port, admin_port = (broker.ports.reserve_or_pick(0) for _ in range(2))
     settings: dict[str, Any] = {"database_url": database, "redis_url": redis_url, "redis_namespace": NAMESPACE}
-    settings |= {"http_port": port, "admin_http_port": free_port(), "auth_development_key": ISSUER.public_key}
+    settings |= {"http_port": port, "admin_http_port": admin_port, "auth_development_key": ISSUER.public_key}
     environ = {f"DOCKYARD_RELAY_{name.upper()}": str(value) for name, value in settings.items()}
     return ForkedService("tests.integration.kafka", environ | kafka_environ(broker), f"http://{HOST}:{port}", log)
 
@@ -223,14 +228,9 @@ async def test_an_aborted_record_has_no_effect(broker: Broker, run_relay: RelayF
 async def test_a_header_name_that_is_not_utf8_makes_a_dead_letter(
     broker: Broker, run_relay: RelayFactory, database: str
 ) -> None:
-    class Latin1(str):
-        __slots__ = ()
-
-        def encode(self, *_: Any, **__: Any) -> bytes:
-            return super().encode("latin-1")
-
     await create_topics(broker, "header.in", "header.out", partitions=1)
-    await produce(broker, "header.in", [0], headers=[(Latin1("ÿ"), b"a")])
+    command = [sys.executable, "-m", write_bad_header.__name__, broker.address, "header.in"]
+    await asyncio.to_thread(subprocess.run, command, env=os.environ | {"AIOKAFKA_NO_EXTENSIONS": "1"}, check=True)
     await produce(broker, "header.in", [1])
     async with run_relay("header") as relay:
         assert "not UTF-8" in (await wait_for_dead_letter(relay))["error"]

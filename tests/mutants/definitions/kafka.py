@@ -28,7 +28,7 @@ MUTANTS = (
         (f"{TESTS}::test_personal_data_cannot_be_exported",),
     ),
     Mutant(
-        "an event that is left out of an export counts as a delivery during an outage",
+        "an export delivers an event that its conversion leaves out",
         "libs/dockyard/kafka/bridge.py",
         ", when=when)",
         ")",
