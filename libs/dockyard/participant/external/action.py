@@ -22,7 +22,7 @@ from dockyard.participant.external.pending import WakeSender, request_poll
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.recovery import CallRecovery
 from dockyard.participant.external.resolution import CallResolver
-from dockyard.participant.external.transactions import InFlight, Waiting
+from dockyard.participant.external.transactions import AttemptRunning, Waiting
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.transaction import Transaction
@@ -230,7 +230,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         progress = await recorder.begin(unit, commands, will_call=False)
         codec = self.action.result_codec
         outcomes = [
-            Pending() if isinstance(item, UnfinishedCall | Waiting | InFlight) else from_outcome(item, codec)
+            Pending() if isinstance(item, UnfinishedCall | Waiting | AttemptRunning) else from_outcome(item, codec)
             for item in progress
         ]
         pending = [command for command, outcome in zip(commands, outcomes, strict=True) if isinstance(outcome, Pending)]

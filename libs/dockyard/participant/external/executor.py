@@ -34,7 +34,7 @@ from dockyard.participant.external.functions import (
 )
 from dockyard.participant.external.pending import check_pending
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.external.transactions import CallRecorder, CompletedCall, InFlight, Progress, Waiting
+from dockyard.participant.external.transactions import AttemptRunning, CallRecorder, CompletedCall, Progress, Waiting
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.runtime.failed_attempts import collect_failed_attempts
 from dockyard.runtime.failpoints import failpoint
@@ -126,7 +126,7 @@ class ExternalExecutor:
             with _reporting_in_doubt(command):
                 # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
                 # The action becomes pending at most once. Every attempt has a deadline, and a failing call is parked.
-                while isinstance(progress, Waiting | InFlight):
+                while isinstance(progress, Waiting | AttemptRunning):
                     await self._wait(command, progress)
                     # The wait may have used up the caller's time, and a call that is cut short stays in doubt.
                     deadline_at, ends_at = math.inf, self._end_of_new_attempt()
@@ -142,9 +142,9 @@ class ExternalExecutor:
         seconds = self.functions.attempt_seconds_max + self._context.settings.breakpoint_seconds
         return math.inf if self.functions.concurrent_attempts else self._context.clock.monotonic() + seconds
 
-    async def _wait(self, command: ActionCommand, progress: Waiting | InFlight) -> None:
+    async def _wait(self, command: ActionCommand, progress: Waiting | AttemptRunning) -> None:
         """Finish the command that blocks this one, or give an attempt in flight some time."""
-        if isinstance(progress, InFlight):
+        if isinstance(progress, AttemptRunning):
             await self._context.clock.sleep(IN_FLIGHT_POLL_SECONDS)
             if self._is_draining:
                 raise UnavailableError(

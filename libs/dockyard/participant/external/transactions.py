@@ -56,7 +56,7 @@ class Waiting:
 
 
 @dataclass(frozen=True, slots=True)
-class InFlight:
+class AttemptRunning:
     """The state of a command whose call has an attempt that may still be running, in this or another process."""
 
 
@@ -69,7 +69,7 @@ class CompletedCall:
 
 
 # What a command needs after `begin`: nothing more, a call, another command's result, or the end of an attempt.
-Progress = Outcome | UnfinishedCall | Waiting | InFlight
+Progress = Outcome | UnfinishedCall | Waiting | AttemptRunning
 
 
 class CallRecorder:
@@ -175,7 +175,7 @@ class CallRecorder:
                 call = records.calls[command.operation]
                 call.command.trace_context = command.trace_context
                 is_in_flight = call.attempt_age_seconds < self._functions.attempt_seconds_max
-                return InFlight() if is_in_flight and not self._functions.concurrent_attempts else call
+                return AttemptRunning() if is_in_flight and not self._functions.concurrent_attempts else call
             case StartCall(kind=CallKind.EXECUTE | CallKind.TRY as kind):
                 return UnfinishedCall(command, kind, command.action.request_codec.encode(command.request))
             case StartCall(kind=CallKind.CANCEL_IN_DOUBT as kind):
