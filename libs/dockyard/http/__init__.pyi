@@ -14,7 +14,6 @@ from .page_tokens import PAGE_SIZE_MAX as PAGE_SIZE_MAX
 from .page_tokens import decode_page_token as decode_page_token
 from .page_tokens import encode_page_token as encode_page_token
 from .page_tokens import resolve_page_size as resolve_page_size
-from .problem_details import on_dockyard_error as on_dockyard_error
 from .problem_details import problem_response as problem_response
 from .problem_types import ErrorHandlingAdvice as ErrorHandlingAdvice
 from .problem_types import document_error as document_error

@@ -122,7 +122,7 @@ class ExternalSubscriber:
     """One replica's worker for an external subscription, which takes the keys of its queue in turn.
 
     Only the first message of a key is ever leased, and it is deleted after its delivery. A duplicate therefore follows
-    its original directly, unless a call is still under way when its lease ends.
+    its original directly, unless a call is still running when its lease ends.
     """
 
     def __init__(self, context: ServiceContext, subscription: ExternalSubscription) -> None:

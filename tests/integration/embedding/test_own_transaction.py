@@ -20,7 +20,6 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from dockyard import (
     Aggregate,
     Caller,
-    DockyardError,
     Saga,
     SagaRun,
     Service,
@@ -30,7 +29,6 @@ from dockyard import (
     authenticate,
 )
 from dockyard.errors import StartupError
-from dockyard.http import on_dockyard_error
 from dockyard_cli.local.ports import free_port
 from tests import kept_connections
 from tests.conftest import DatabaseFactory
@@ -370,7 +368,7 @@ async def test_mistakes_are_refused_with_the_remedy(app: Application, make_datab
 async def test_the_lifespan_serves_the_admin_api_and_leaves_the_process_to_the_application(
     make_database: DatabaseFactory,
 ) -> None:
-    app, port = FastAPI(exception_handlers={DockyardError: on_dockyard_error}), free_port()
+    app, port = FastAPI(), free_port()
 
     @app.get("/me")
     async def get_me(caller: Annotated[Caller, Security(authenticate)]) -> str:
