@@ -265,9 +265,14 @@ class System:
         """The names of the services that are not embedded, for which a platform provides databases and processes."""
         return tuple(name for name, service in self.services.items() if not service.is_embedded)
 
+    @property
+    def embedded_names(self) -> tuple[str, ...]:
+        """The names of the services that run inside an application of the user."""
+        return tuple(name for name, service in self.services.items() if service.is_embedded)
+
     def check_none_is_embedded(self) -> None:
         """Raise `SystemFileError` if the system has a service that generated files and secrets cannot deploy."""
-        if embedded := self.services.keys() - self.standalone_names:
+        if embedded := self.embedded_names:
             raise SystemFileError(
                 f"{min(embedded)} is embedded, so Dockyard cannot generate this system's deployment: add the settings "
                 "in docs/how-to/add-to-an-existing-app.md to the application's own deployment"

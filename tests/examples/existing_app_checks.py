@@ -73,6 +73,7 @@ def test_runs_only_the_other_service(system):
     assert system.http("courier").get("/readyz").is_success
     with pytest.raises(ValueError, match="its own test client"):
         system.http("library")
+    assert [name for name in system.audit().counts if name.startswith("skipped")]
 """
 
 

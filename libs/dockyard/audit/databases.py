@@ -1,6 +1,6 @@
 """Read-only snapshots of the services' databases."""
 
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
@@ -11,6 +11,14 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from dockyard.db import postgres
 from dockyard.db.table_names import qualify
 from dockyard.errors import UnavailableError
+
+
+class UnknownServiceError(KeyError):
+    """The error for a service whose database is not among the `Databases`."""
+
+    def __init__(self, service: str, known: Iterable[str]) -> None:
+        super().__init__(f"there is no service named {service}: choose from {', '.join(known)}")
+        self.service = service
 
 
 class Databases(Mapping[str, AsyncSession]):
@@ -30,7 +38,7 @@ class Databases(Mapping[str, AsyncSession]):
 
     def __getitem__(self, service: str) -> AsyncSession:
         if service not in self._sessions:
-            raise KeyError(f"there is no service named {service}: choose from {', '.join(self)}")
+            raise UnknownServiceError(service, self)
         return self._sessions[service]
 
     def __iter__(self) -> Iterator[str]:

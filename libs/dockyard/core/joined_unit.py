@@ -20,6 +20,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.joined_connection import JoinedConnection
 from dockyard.db.session import HandlerSession
+from dockyard.telemetry.logs import get_logger
 
 _UNIT_COUNT = "coalesce(nullif(current_setting('application.dockyard_units', true), ''), '0')::int"
 SELECT_UNIT_COUNT = text(f"SELECT {_UNIT_COUNT}")
@@ -31,13 +32,17 @@ COUNT_UNIT = text(
     """
 )
 TRY_LOCK = text("SELECT pg_try_advisory_xact_lock(:key)")
+SELECT_SEARCH_PATH = text("SELECT array_to_string(current_schemas(false), ',')")
 
 BLOCK = "the block of `service.transaction(session)`"
+
+log = get_logger(__name__)
 
 
 @asynccontextmanager
 async def join_session(context: ServiceContext, session: AsyncSession) -> AsyncIterator[UnitOfWork]:
     """Open a unit of work in a session's transaction. See `Service.transaction`."""
+    context.database.check_event_loop()
     pooled = await _get_connection(session)
     connection = JoinedConnection(session, pooled, context.database.schema)
     await _require_transaction(connection)
@@ -62,6 +67,7 @@ async def _get_connection(session: object) -> AsyncConnection:
     if isinstance(session, AsyncSession):
         if isinstance(session.sync_session, HandlerSession):
             raise TypeError("this session belongs to a Dockyard transaction: use that transaction's `tx` instead")
+        _require_one_engine(session.sync_session)
         pooled = await session.connection()
         if pooled.dialect.driver == "asyncpg":
             return pooled
@@ -73,6 +79,15 @@ async def _get_connection(session: object) -> AsyncConnection:
         " URL (for an `async_scoped_session`, the result of calling it). Or pass no session, and make your writes"
         " through `tx.session`"
     )
+
+
+def _require_one_engine(session: Session) -> None:
+    is_routing = type(session).get_bind is not Session.get_bind
+    if is_routing or session.bind is None or any(bind is not session.bind for bind in session.binds.values()):
+        raise TypeError(
+            "this session may use several connections, which do not commit together: pass a session that has one engine"
+            " as its `bind`, no other in `binds`, and no `get_bind` of its own"
+        )
 
 
 async def _require_transaction(connection: JoinedConnection) -> None:
@@ -103,6 +118,14 @@ class _KnownEngines:
                     f"this session is not connected to {database.name}, the database of {self._context.name}:"
                     " give the service the `database_url` of the session's engine, and do not use a read replica"
                 )
+            handlers_path = await own.scalar(SELECT_SEARCH_PATH)
+        # This is no error, because an application may choose a search path for each session, as for tenants.
+        if (path := await connection.scalar(SELECT_SEARCH_PATH)) != handlers_path:
+            log.warning(
+                "handlers have another search path than the application's session, and may miss its tables:"
+                " add `?search_path=%s` to the service's `database_url`",
+                path,
+            )
         self._engines.add(engine)
 
 
@@ -178,6 +201,8 @@ class _BlockGuard:
             return False
         if not self._session.is_active:
             raise RuntimeError(f"a flush has failed in {BLOCK}: let its error leave the block")
+        if not self._connection.is_in_transaction:  # The writes would commit by themselves.
+            raise RuntimeError(f"the transaction has ended in {BLOCK}: commit or roll back after it")
         if self._is_partly_rolled_back:
             raise RuntimeError(f"`tx` was used in a savepoint that was rolled back: put {BLOCK} inside that savepoint")
         return True

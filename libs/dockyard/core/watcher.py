@@ -91,6 +91,7 @@ class Watcher(Generic[T]):
         self._tracked = tracked
         self._on_remote_change = on_remote_change
         self._clock = context.clock
+        self._database = context.database
         self._subscriptions: dict[str, list[RecordSubscription[T]]] = {}
         self._is_closed = False
         # The keys created here that no other replica has asked about. True if a broadcast was withheld.
@@ -116,6 +117,7 @@ class Watcher(Generic[T]):
     @contextmanager
     def subscribe(self, key: str) -> Iterator[RecordSubscription[T]]:
         """Collect a record's changes during the block. To miss none, subscribe before reading or changing it."""
+        self._database.check_event_loop()
         if key not in self._local_keys:
             self.notify(key)
         subscription: RecordSubscription[T] = RecordSubscription()

@@ -3,6 +3,7 @@
 See docs/postgresql.md.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -116,6 +117,7 @@ class Database:
             self._settings_sql += "; " + PREPEND_SCHEMA.format(quote_literal(rebuild_schema))
         self._timeouts = timeouts
         self._stale_before = 0.0
+        self._loop: asyncio.AbstractEventLoop | None = None
         self.engine = create_async_engine(
             "postgresql+asyncpg://",
             async_creator=self._connect,
@@ -179,6 +181,7 @@ class Database:
         Raises:
             UnavailableError: If the database is unavailable or the current request has expired.
         """
+        self.check_event_loop()
         with translate_errors(self.name):
             async with self.engine.connect() as pooled:
                 idle_seconds = self._timeouts.idle_transaction_seconds
@@ -218,6 +221,17 @@ class Database:
             if await connection.scalar(IS_READ_ONLY):
                 self._mark_stale()
                 raise UnavailableError(f"database {self.name} is read-only")
+
+    def check_event_loop(self) -> None:
+        """Raise `RuntimeError` unless this is the event loop that first used the pool, and owns its connections."""
+        loop = asyncio.get_running_loop()
+        if self._loop is None:
+            self._loop = loop
+        elif self._loop is not loop:
+            raise RuntimeError(
+                "the service runs in another event loop: instead of `asyncio.run`, use `anyio.from_thread.run` in a"
+                " `def` route, or `client.portal.call` with a `TestClient`"
+            )
 
     async def check_server(self) -> None:
         """Check at start-up that the PostgreSQL server is usable, and raise `StartupError` if not."""

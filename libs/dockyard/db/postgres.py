@@ -86,9 +86,11 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
     timeout = float(options.pop("connect_timeout", 0))
     arguments["timeout"] = timeout if timeout > 0 else CONNECT_TIMEOUT_SECONDS
     urls = _split_hosts(url.partition("?")[0])
-    if len(urls) > 1:
+    # SQLAlchemy lists several hosts as `?host=a:5432&host=b:5432`.
+    hosts = [{name: value} for name, value in query if name == "host"] or [{}]
+    if len(urls) > 1 or len(hosts) > 1:
         options.setdefault("target_session_attrs", "read-write")
-    dsns = [f"{url}?{urlencode(options, quote_via=quote)}" for url in urls]
+    dsns = [f"{url}?{urlencode(options | host, quote_via=quote)}" for url in urls for host in hosts]
     return await (_connect_to_any(dsns, arguments) if len(dsns) > 1 else asyncpg.connect(dsns[0], **arguments))
 
 

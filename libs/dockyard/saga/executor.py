@@ -21,6 +21,7 @@ import math
 import zlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextvars import Context
 from dataclasses import dataclass, field
 from functools import reduce
 from typing import Protocol
@@ -40,7 +41,6 @@ from dockyard.execution.barrier import Operation
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
-from dockyard.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
 from dockyard.saga.definition import Condition, Items, SagaCall, SagaPlan, Step
 from dockyard.saga.log import (
     ENDED,
@@ -468,7 +468,8 @@ class SagaExecutor:
         run = _SagaRunState(instance, apply_saga_id(saga, instance.saga_id), token, self._clock.monotonic(), spans)
         self._runs[instance.saga_id] = run
         metrics.SAGAS_RUNNING.set(len(self._runs))
-        self._group.create_task(self._drive(run, stored))
+        # A run after a crash has none of the request's context variables, so the first run must not have them either.
+        self._group.create_task(self._drive(run, stored), context=Context())
 
     def _find_definition(self, instance: SagaInstance) -> SagaPlan | None:
         """Return the definition that a saga instance started with, or None if this process does not have it.
@@ -489,7 +490,6 @@ class SagaExecutor:
 
         An error stops only this saga. The next sweep recovers it from its log.
         """
-        set_request_context(BACKGROUND_CONTEXT)
         extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name}
         records = stored.records if stored else ()
         try:

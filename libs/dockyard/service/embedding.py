@@ -4,9 +4,11 @@ The application owns the process: its signals, its logging, its garbage collecto
 its background tasks, and the admin and gRPC ports, which all of the server's workers share.
 """
 
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Annotated, Any, TypeVar
 
@@ -19,6 +21,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from dockyard.auth.declarations import find_mounted_apps, iter_endpoints
 from dockyard.auth.routes import APP_KEY, authenticate, record_callers_of_overrides
 from dockyard.auth.tokens import require_issuer
+from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError
 from dockyard.http.app import require_owned_keys
 from dockyard.http.problem_details import on_dockyard_error, to_http_status, to_problem_response
@@ -35,6 +38,10 @@ S = TypeVar("S", bound=ServiceSettings)
 
 # The application may have tables with the same names as the framework's. A port of 0 is not served.
 DEFAULTS = {"database_schema": "dockyard", "http_port": 0, "admin_http_port": 0, "reuse_port": True}
+LEASE_WAIT_SECONDS_MAX = 2.0
+UVICORN_LOGGERS = ("uvicorn.error", "uvicorn.access")
+
+_is_in_admin_server: ContextVar[bool] = ContextVar("is in admin server", default=False)
 
 
 def with_embedded_defaults(settings: type[S]) -> type[S]:
@@ -131,6 +138,32 @@ class _ProblemMiddleware:
             await to_problem_response(error, scope)(scope, receive, send)
 
 
+async def wait_for_lease(membership: ClusterMembership) -> None:
+    """Wait briefly until a coordinator has joined its cluster. A saga that starts earlier waits for the next sweep."""
+    if not membership.token:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LEASE_WAIT_SECONDS_MAX):
+                await membership.changed.wait()
+
+
+class _AdminServer(HttpServer):
+    """A server that logs only warnings and errors, because it shares uvicorn's loggers with the application's."""
+
+    async def start(self, group: asyncio.TaskGroup) -> None:
+        """Start the server in a context that marks its log records."""
+        for name in UVICORN_LOGGERS:
+            logging.getLogger(name).addFilter(_should_log)
+        token = _is_in_admin_server.set(True)
+        try:
+            await super().start(group)
+        finally:
+            _is_in_admin_server.reset(token)
+
+
+def _should_log(record: logging.LogRecord) -> bool:
+    return record.levelno >= logging.WARNING or not _is_in_admin_server.get()
+
+
 @asynccontextmanager
 async def run_embedded(settings: ServiceSettings, components: ServiceComponents) -> AsyncIterator[None]:
     """Run a service's tasks, admin API and gRPC servers during the block.
@@ -143,6 +176,6 @@ async def run_embedded(settings: ServiceSettings, components: ServiceComponents)
         if settings.admin_http_port:
             listener = bind_http(settings.host, settings.admin_http_port, reuse_port=settings.reuse_port)
             options = create_admin_options(settings, has_access_log=True)
-            servers.append(HttpServer(components.admin_app, stack.enter_context(listener), options))
+            servers.append(_AdminServer(components.admin_app, stack.enter_context(listener), options))
         async with run_components(settings, components, servers, shutdown=None):
             yield

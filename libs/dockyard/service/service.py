@@ -234,7 +234,7 @@ class Service(Generic[S]):
         Raises:
             UnavailableError: If nothing was committed.
             InDoubtError: If the connection was lost during the commit.
-            TypeError: If `session` is not an `AsyncSession` on asyncpg.
+            TypeError: If `session` is not an `AsyncSession` on one asyncpg engine.
             RuntimeError: If `session` is in autocommit mode or on another database, or commits inside the block.
         """
         async with self.context.unit() if session is None else join_session(self.context, session) as unit:
@@ -887,6 +887,8 @@ class Service(Generic[S]):
             if migrate:
                 await migrate_service(self.process, values)
             async with self._build(values) as components, embedding.run_embedded(values, components):
+                if self._sagas:
+                    await embedding.wait_for_lease(self.context.membership)
                 yield
 
     @property

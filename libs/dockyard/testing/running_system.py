@@ -4,9 +4,10 @@ import asyncio
 import json
 import math
 import threading
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any, TypeVar
 
@@ -14,7 +15,8 @@ import httpx
 import pytest
 from sqlalchemy import Executable, Row, text
 
-from dockyard.audit.databases import open_databases
+from dockyard.audit.databases import Databases, UnknownServiceError, open_databases
+from dockyard.audit.findings import Checked, Finding, Invariant
 from dockyard.audit.runner import AuditReport, audit, wait_until_settled
 from dockyard.auth.identity import OPERATOR
 from dockyard.runtime.clock import IdGenerator, SystemClock
@@ -162,12 +164,13 @@ class RunningSystem:
         """Wait until the system has settled, and fail the test unless all invariants hold, as `dockyard audit` does.
 
         The audit covers all data, including that of earlier tests. If several tests fail, look at the first one.
+        An invariant ends where it uses the database of an embedded service. The report's `counts` name it as skipped.
 
         Args:
             allow_warnings: Accept parked sagas, dead letters and forced operator actions. The report lists them.
         """
         __tracebackhide__ = True
-        invariants = load_invariants(self._description)
+        invariants = [self._skip_if_embedded(invariant) for invariant in load_invariants(self._description)]
         report = _run(audit(self.platform.database_urls, invariants, settle_seconds=TIMEOUT_SECONDS))
         problems = [f"{item.rule}: {' '.join(item.ids)}: {item.message}" for item in report.violations]
         problems += [f"still in flight: {work}: {count}" for work, count in report.in_flight.items()]
@@ -232,6 +235,18 @@ class RunningSystem:
             finally:
                 is_over.set()
         watcher.result()
+
+    def _skip_if_embedded(self, invariant: Invariant) -> Invariant:
+        async def check(databases: Databases) -> AsyncIterator[Finding]:
+            try:
+                async for finding in invariant.check(databases):
+                    yield finding
+            except UnknownServiceError as error:
+                if error.service not in self._description.services:
+                    raise
+                yield Checked({f"skipped {invariant.name}": 1})
+
+        return replace(invariant, check=check)
 
     def _arm(self, service: str, point: str) -> None:
         response = self.http(service, admin=True).put(FAILPOINT_PATH, params={"names": point})

@@ -79,6 +79,8 @@ def service(
     files = add_service(file, NewService(name, COORDINATOR if coordinator else PARTICIPANT, grpc), caller)
     step = None if coordinator else describe_step(system, name, caller)
     lines = [*(f"wrote {os.path.relpath(path)}" for path in files), "", *_describe_next_steps(name, caller, step)]
+    if system.embedded_names:
+        lines.append(f"Add {name} to your deployment by hand: none is generated for a system with an embedded service.")
     result = {"service": name, "called_by": caller or None, "files": [*map(str, files)], "step": step}
     _print_lines(result, as_json, lines)
 

@@ -242,7 +242,7 @@ def _print_started(
 def _token_notes(options: PlatformOptions) -> Iterator[str]:
     """Yield the lines that tell the user how to get a token for the services."""
     with_issuer = services_with_issuer(options)
-    if len(with_issuer) < len(options.system.services):
+    if set(options.system.standalone_names).difference(with_issuer):
         yield "Requests need the header `Authorization: Bearer $TOKEN`."
         yield "Get one with: TOKEN=$(dockyard token NAME)"
     if with_issuer:

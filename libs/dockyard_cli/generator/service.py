@@ -92,7 +92,7 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
     files[file] = _add_entry(file.read_text(encoding="utf-8"), system, service, caller)
     with undo_on_error(files):
         write_files(files)
-        return [*files, *write_generated_files(System.load(file))]
+        return [*files, *([] if system.embedded_names else write_generated_files(System.load(file)))]
 
 
 def render_contracts_package(system: System, source: Path) -> dict[Path, str]:

@@ -358,7 +358,8 @@ class Supervisor:
         """Start all service processes concurrently, and wait until they are ready, except in development."""
         persistent = self._state.persistent
         all_processes = with_replicas(self._system.services_at(persistent.port_offset), persistent.replica_ports)
-        self._report("starting " + (", ".join(self._names) or "no service"))
+        if self._names:
+            self._report("starting " + ", ".join(self._names))
         monitors = [
             self._start_monitor(
                 group,

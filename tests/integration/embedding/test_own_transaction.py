@@ -1,5 +1,6 @@
 """Tests that what an application does through `service.transaction(session)` commits with its session or not at all."""
 
+import asyncio
 import logging
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -13,7 +14,7 @@ import pytest
 from fastapi import FastAPI, Security
 from pydantic import BaseModel
 from sqlalchemy import URL, make_url, text
-from sqlalchemy.exc import DBAPIError, IntegrityError
+from sqlalchemy.exc import DBAPIError, IntegrityError, PendingRollbackError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
@@ -33,7 +34,7 @@ from dockyard_cli.local.ports import free_port
 from tests import kept_connections
 from tests.conftest import DatabaseFactory
 from tests.tokens import AUTH_SETTINGS, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
 class Base(DeclarativeBase):
@@ -133,10 +134,6 @@ async def rows(url: str, query: str) -> list[tuple[Any, ...]]:
     return [tuple(row) for row in await kept_connections.fetch(url, query)]
 
 
-async def has_lease() -> bool:
-    return service.context.membership.token > 0
-
-
 async def state_of(saga_id: str) -> str:
     return (await sagas.wait(saga_id, WAIT_TIMEOUT_SECONDS)).state
 
@@ -152,7 +149,6 @@ async def app(make_database: DatabaseFactory) -> AsyncIterator[Application]:
     async with engine.begin() as connection:
         await connection.run_sync(Base.metadata.create_all)
     async with service.lifespan(FastAPI(), database_url=engine.url, migrate=True):
-        await until(has_lease)  # A saga that starts earlier waits for the next sweep.
         yield Application(url, engine, [])
     await engine.dispose()
 
@@ -224,6 +220,34 @@ async def roll_back_inside_the_block(app: Application, session: AsyncSession) ->
     await session.commit()
 
 
+async def roll_back_in_sql_inside_the_block(app: Application, session: AsyncSession) -> None:
+    session.add(Note(text="mine"))
+    with pytest.raises(DBAPIError, match="only be used in transaction blocks"):  # noqa: PT012
+        async with service.transaction(session) as tx:
+            app.use(tx)
+            await session.execute(text("ROLLBACK"))
+
+
+async def cancel_the_block_during_a_statement(app: Application, session: AsyncSession) -> None:
+    session.add(Note(text="mine"))
+    with suppress(TimeoutError):
+        async with asyncio.timeout(None) as timeout, service.transaction(session) as tx:
+            app.use(tx)
+            await tx.unit.flush()
+            timeout.reschedule(0)
+            await session.execute(text("SELECT pg_sleep(1)"))
+    with pytest.raises(PendingRollbackError):
+        await session.commit()
+
+
+async def lose_the_connection(app: Application, session: AsyncSession) -> None:
+    await app.write_everything(session)
+    pid = await session.scalar(text("SELECT pg_backend_pid()"))
+    await rows(app.url, f"SELECT pg_terminate_backend({pid}, 10000)")
+    with pytest.raises(DBAPIError):
+        await session.commit()
+
+
 async def roll_back_a_savepoint_inside_the_block(app: Application, session: AsyncSession) -> None:
     with pytest.raises(RuntimeError, match="inside that savepoint"):  # noqa: PT012
         async with service.transaction(session) as tx:
@@ -253,6 +277,9 @@ WAYS_NOT_TO_COMMIT: list[Callable[[Application, AsyncSession], Awaitable[None]]]
     catch_an_error_of_the_block,
     commit_inside_the_block,
     roll_back_inside_the_block,
+    roll_back_in_sql_inside_the_block,
+    cancel_the_block_during_a_statement,
+    lose_the_connection,
     roll_back_a_savepoint_inside_the_block,
     catch_a_failed_flush_inside_the_block,
 ]

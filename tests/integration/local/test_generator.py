@@ -65,6 +65,15 @@ def snapshot(directory: Path) -> dict[Path, bytes | None]:
     return {path: path.read_bytes() if path.is_file() else None for path in directory.rglob("*")}
 
 
+def test_a_service_can_be_added_beside_an_embedded_one(file: Path) -> None:
+    file.write_text(file.read_text() + "\n[services.desk]\nembedded = true\nport = 8000\n")
+
+    written = add_service(file, LOYALTY)
+
+    assert "loyalty" in System.load(file).services
+    assert file.with_name("docker-compose.yml") not in written
+
+
 def test_project_pins_its_dependencies_and_vendors_the_framework(file: Path) -> None:
     assert System.load(file).name == "my_system"
     wheel = f"vendor/dockyard-{version('dockyard')}-py3-none-any.whl"

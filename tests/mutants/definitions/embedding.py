@@ -35,6 +35,13 @@ MUTANTS = (
         NOT_COMMITTED,
     ),
     Mutant(
+        "a block writes a saga although the transaction has been rolled back in SQL",
+        UNIT,
+        "if not self._connection.is_in_transaction:  #",
+        "if False:  #",
+        NOT_COMMITTED,
+    ),
+    Mutant(
         "the platform gives an embedded service a new database, because dockyard.toml does not mark it",
         "libs/dockyard_cli/system.py",
         "if service.process.is_embedded != spec.is_embedded:",
