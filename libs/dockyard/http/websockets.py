@@ -59,9 +59,11 @@ class MeteredWebSocket(asyncio.Protocol):
         self.waiting_since = _monotonic()
         self.closed = asyncio.Event()
 
-    def finish_message(self) -> None:
+    def finish_message(self, message: Message) -> None:
         """Record that the application has received a message."""
-        if not self._is_write_paused:  # Otherwise the responses to pings could pile up.
+        if self._is_write_paused:  # The other frames still count, or the responses to pings could pile up.
+            self._parsed_bytes -= len(message.get("bytes") or (message.get("text") or "").encode())
+        else:
             self._parsed_bytes, self.waiting_since = 0, _monotonic()
         self.parse()
 
@@ -190,7 +192,7 @@ class _Session:
 
     async def _receive(self) -> Message:
         message = await self._server_receive()
-        self._connection.finish_message()
+        self._connection.finish_message(message)
         return message
 
     async def _send(self, message: Message) -> None:

@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from socket import SO_SNDBUF, SOL_SOCKET
 from typing import Annotated, Any
 
 import httpx
@@ -372,8 +373,13 @@ async def test_a_websocket_needs_its_credential_and_a_known_origin(
 async def test_a_websocket_carries_any_number_of_messages_up_to_the_body_size(client: httpx.AsyncClient) -> None:
     texts = [*map(str, range(500)), *["a" * (MIB - 10)] * 3]
     async with open_socket(client, "/chat", ADA) as socket, asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        # The server then receives the last messages while the client is behind with reading.
+        socket.transport.pause_reading()
+        socket.transport.get_extra_info("socket").setsockopt(SOL_SOCKET, SO_SNDBUF, 4096)
         for text in texts:
             await socket.send(text)
+        await client.get("/albums/")
+        socket.transport.resume_reading()
         assert [await socket.recv() for _ in texts] == [f"ada: {text}" for text in texts]
         socket.transport.write(b"\x81\xff" + (MIB + 1).to_bytes(8) + bytes(4))
         assert (await get_close(socket))[0] == 1009
