@@ -14,7 +14,7 @@ def keep(url: str) -> None:
 
 
 async def close(url: str) -> None:
-    for connection in _idle.pop(url):
+    for connection in _idle.pop(url, ()):
         await connection.close()
 
 

@@ -5,6 +5,7 @@ compose_checks.py lists the files of the real service image.
 
 import re
 from pathlib import PurePosixPath
+from string import Template
 
 from tests.architecture.source_files import ROOT, files
 
@@ -33,8 +34,11 @@ def list_image(target: str) -> set[str]:
     """Return the repository's files that are copied into a stage, directly or through other stages."""
     stages = {"": list_build_context()}
     stage: FileList = {}
+    defaults: dict[str, str] = {}
     for line in (ROOT / "deploy/Dockerfile").read_text().replace("\\\n", " ").splitlines():
-        match line.split():
+        match Template(line).safe_substitute(defaults).split():
+            case ["ARG", assignment]:
+                name, _, defaults[name] = assignment.partition("=")
             case ["FROM", base, "AS", name]:
                 stage = stages[name] = dict(stages.get(base, {}))
             case ["COPY" | "ADD", *arguments, destination]:

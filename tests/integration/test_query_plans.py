@@ -11,6 +11,7 @@ from dockyard.db.database import Database
 from dockyard.saga.log import LogAppendRequest, LogRecord, SagaInstance
 from dockyard.saga.log_entries import Ended
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
+from tests import kept_connections
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import confirm, deduct, serve_inventory
 from tests.integration.order.harness import open_orders
@@ -137,6 +138,7 @@ async def find_scanned_tables(url: str) -> list[str]:
 
     Waits for the other sessions to end first, because they flush their statistics on exit.
     """
+    await kept_connections.close(url)
     async with connect(url) as connection:
 
         async def has_no_other_sessions() -> bool:
