@@ -18,7 +18,6 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from dockyard.runtime.clock import Clock
-from dockyard.runtime.settings import CoordinatorSettings, ParticipantSettings, add_settings
 from tests import kept_connections
 from tests.tokens import AUTH_SETTINGS, bearer
 from tests.waiting import until
@@ -109,8 +108,7 @@ async def run_service(
     settings = {"batch_response_timeout_seconds": 10, "rate_limit_per_10s": 100_000} | AUTH_SETTINGS | settings
     if settings["auth_development_key"]:
         settings.setdefault("group_commit_timeout_seconds", 60)
-    settings_class = add_settings(add_settings(service.settings_class, CoordinatorSettings), ParticipantSettings)
-    values = settings_class(database_url=url, http_port=1, admin_http_port=2, **settings)
+    values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **settings)
     headers = bearer("ada", "staff", "operator")
     async with (
         service.running(values, clock=clock, safeguards=safeguards, background_tasks=background_tasks) as context,

@@ -27,7 +27,7 @@ OTHER_TYPES = (
     "dockyard.kafka.settings.KafkaSettings",
     "dockyard.resilience.call_policy.CallPolicy",
     "dockyard.runtime.request_metadata.RequestMetadata",
-    *(f"dockyard.runtime.settings.{kind}Settings" for kind in ("Development", "Migration", "Participant")),
+    "dockyard.runtime.settings.MigrationSettings",
     "dockyard_cli.local.platform.LocalPlatform",
 )
 PUBLIC_SPECIAL_METHODS = ("__init__", "__call__", "__getitem__")

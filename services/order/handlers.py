@@ -20,6 +20,7 @@ from dockyard import (
 )
 from dockyard.auth import current_caller
 from dockyard.participant import CommandResult
+from dockyard.telemetry import record_error
 from order import choreography, naive
 from order.admission import order_rate, slots
 from order.catalogue import catalogue, get_prices, load_products
@@ -158,10 +159,7 @@ async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     tx.after_commit(lambda: slots().release_when_settled(order.id))
     if order.is_decided:
         # No checkout starts, so no step span would show the rejection.
-        span, error = trace.get_current_span(), {"error.type": order.reason}
-        span.add_event("rejected", error)
-        span.set_attributes(error)
-        span.set_status(trace.StatusCode.ERROR, order.reason)
+        record_error(trace.get_current_span(), RejectedError(order.reason, code=order.reason))
     else:
         customer.add_unfinished(tx, order)
         _start_checkout(tx, order, new.card)

@@ -50,7 +50,7 @@ class CheckoutQueue:
     """This process's naive checkouts. A limited number are in flight at a time, and a shutdown waits for all."""
 
     def __init__(self, context: ServiceContext) -> None:
-        in_flight_max = context.coordinator_settings.sagas_in_flight_max
+        in_flight_max = context.settings.sagas_in_flight_max
         self._slots = asyncio.Semaphore(in_flight_max)
         self._tasks: set[asyncio.Task[None]] = set()
         self._tasks_max = (1 + QUEUE_SIZE_FACTOR) * in_flight_max

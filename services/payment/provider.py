@@ -13,10 +13,7 @@ import msgspec
 
 from dockyard import DockyardError, InDoubtError, RejectedError, UnavailableError
 from dockyard.participant import ManualActionRequiredError
-from dockyard.resilience import (
-    BreakerConfig,
-    retry_after_seconds,
-)
+from dockyard.resilience import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, BreakerConfig, retry_after_seconds
 from payment.domain import AUTHORISATION_VOIDED, CHARGE_BLOCKED, CONFIRMATION_CANCELLED, CONFIRMATION_DECLINED
 from shop.payment.v1.payment_pb2 import Charged
 
@@ -300,7 +297,7 @@ class PaymentProvider:
                 url,
                 content=b"" if body is None else msgspec.json.encode(body),
                 headers={"Idempotency-Key": key} if key else None,
-                extensions={"dockyard.breaker_key": payment.account_id},
+                extensions={BREAKER_KEY: payment.account_id},
             )
         except httpx.RequestError as error:
             raise _translate_client_error(error) from error
@@ -360,7 +357,7 @@ def _build_error(reply: _ProviderReply, *, is_retry: bool = False) -> DockyardEr
 
     The exception is an `InDoubtError` if the last attempt or an earlier one may have moved money.
     """
-    in_doubt = reply.response.extensions["dockyard.earlier_attempt_in_doubt"]
+    in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
     match _classify(reply):
         case ProviderFailureKind.DECLINED | ProviderFailureKind.REJECTED:
             rejection_class = ManualActionRequiredError if in_doubt or is_retry else RejectedError

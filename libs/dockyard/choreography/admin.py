@@ -83,7 +83,7 @@ class ChoreographySource:
 
     async def filter_unfinished(self, transaction_ids: Sequence[str]) -> Collection[str]:
         """Return the distributed transactions that are unfinished, or tracked and ended within the retention period."""
-        seconds = self._get_context().coordinator_settings.transaction_history_retention_days * SECONDS_PER_DAY
+        seconds = self._get_context().settings.transaction_history_retention_days * SECONDS_PER_DAY
         tracked = (await self._fetch(SELECT_RETAINED, {"ids": list(transaction_ids), "seconds": seconds})).column()
         return {*tracked, *(await self._own.filter_unfinished(transaction_ids) if self._own else ())}
 

@@ -134,7 +134,7 @@ async def lock(connection: Connection, kind: str, transaction_id: str) -> Row | 
 
 def start_maintenance(context: ServiceContext) -> PurgeTask:
     """Start the backlog metrics and the purge of ended choreographies, and return the latter."""
-    settings = context.coordinator_settings
+    settings = context.settings
     values = {"seconds": settings.transaction_history_retention_days * SECONDS_PER_DAY, "limit": BATCH_SIZE_MAX}
 
     async def steps() -> AsyncGenerator[int, None]:

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import cached_property, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import httpx
@@ -28,7 +28,7 @@ from dockyard.runtime.certificates import get_certificate_store
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.lag_registry import reported_lags
-from dockyard.runtime.settings import CoordinatorSettings, DevelopmentSettings, ParticipantSettings, ServiceSettings
+from dockyard.runtime.settings import ServiceSettings
 
 if TYPE_CHECKING:
     from dockyard.participant.safeguard_factories import SafeguardFactories
@@ -82,21 +82,6 @@ class ServiceContext:
     drain_hooks: list[Callable[[], Awaitable[None]]] = field(default_factory=list, init=False)
     _singletons: dict[object, Any] = field(default_factory=dict, init=False)
     _grpc_clients: dict[str, GrpcServiceClient] = field(default_factory=dict, init=False)
-
-    @cached_property
-    def coordinator_settings(self) -> CoordinatorSettings:
-        """The settings, with those of a coordinator."""
-        return CoordinatorSettings.of(self.settings)
-
-    @cached_property
-    def participant_settings(self) -> ParticipantSettings:
-        """The settings, with those of a service that has actions."""
-        return ParticipantSettings.of(self.settings)
-
-    @cached_property
-    def development_settings(self) -> DevelopmentSettings:
-        """The settings, with those for tests."""
-        return DevelopmentSettings.of(self.settings)
 
     def add_task(self, task: BackgroundTask) -> None:
         """Run a coroutine function until shutdown, and restart it with backoff if it stops. Call this at startup."""
@@ -262,7 +247,7 @@ async def open_context(
     async with AsyncExitStack() as stack:
         for pool in (database, short_lock_database, reserved_database, cluster_database):
             stack.push_async_callback(pool.close)
-        leases = _open_lease_store(name, CoordinatorSettings.of(settings), cluster_database, stack)
+        leases = _open_lease_store(name, settings, cluster_database, stack)
         yield ServiceContext(
             name=name,
             settings=settings,
@@ -278,9 +263,7 @@ async def open_context(
         )
 
 
-def _open_lease_store(
-    name: str, settings: CoordinatorSettings, database: Database, stack: AsyncExitStack
-) -> LeaseStore:
+def _open_lease_store(name: str, settings: ServiceSettings, database: Database, stack: AsyncExitStack) -> LeaseStore:
     # Twice, because a pause can begin when part of the lease has passed.
     ttl_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
     certificates = get_certificate_store(settings.tls_directory)  # Also refuses invalid certificates at startup.

@@ -182,7 +182,7 @@ class Executor(Generic[ItemT, OutcomeT]):
 
     async def _run_group(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT] | None]:
         """Run invocations in one transaction. If it certainly did not commit, return None for each."""
-        settings, outcomes = self._context.development_settings, None
+        settings, outcomes = self._context.settings, None
         _set_queued(tickets, is_queued=False)
         try:
             async with self._context.unit(wait_for_locks=False) as unit:

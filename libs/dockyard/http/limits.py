@@ -29,8 +29,6 @@ MAX_BODY_BYTES = MIB
 SMALL_BODY_BYTES = 64 * 1024
 # A body gets one more second for each of these that has arrived, so that a large upload can finish.
 UPLOAD_BYTES_PER_SECOND_MIN = 64 * 1024
-# A route that accepts more than `MAX_BODY_BYTES` also waits for a client that keeps sending at this rate.
-SLOW_UPLOAD_BYTES_PER_SECOND_MIN = 1024
 # What an upload counts as, once it has been read. Starlette writes a larger file to disk.
 STREAMED_BODY_BYTES_MAX = MIB
 # An estimate of how much more memory a body takes once it is parsed.
@@ -51,8 +49,7 @@ class RequestLimitsMiddleware:
     Args:
         app: The application to protect.
         body_timeout_seconds: The time from the application's first read of a body to its last byte, plus a second
-            for each 64 KiB. A slower client gets 408, unless the route accepts more than 1 MiB and the client keeps
-            sending 1 KiB a second. Also the time that a client has to accept each part of a stream.
+            for each 64 KiB. A slower client gets 408. Also the time that a client has to accept each part of a stream.
         memory_bytes: The budget of the requests that the application works on. A request that does not fit gets 429.
     """
 
@@ -230,11 +227,11 @@ class _BodyTimeoutAndDisconnectWatcher:
                 async with asyncio.timeout_at(self._body_deadline):
                     message = await self._receive()
         except TimeoutError:
-            detail = f"the request body arrived too slowly, or stopped for {self._body_timeout_seconds:g} seconds"
+            detail = f"the request body did not arrive within {self._body_timeout_seconds:g} seconds"
             self._rejection = _rejection(self._scope, 408, "request-timeout", detail)
             raise HTTPException(408, detail) from None
         size = len(message.get("body", b""))
-        self._body_deadline = self._extend_deadline(self._body_deadline, size)
+        self._body_deadline += size / UPLOAD_BYTES_PER_SECOND_MIN
         self._body_bytes += size
         is_streamed = self._body_bytes > SMALL_BODY_BYTES and _is_body_streamed(self._scope)
         if is_streamed:
@@ -244,15 +241,6 @@ class _BodyTimeoutAndDisconnectWatcher:
             self._rejection = rejection
             raise HTTPException(rejection.status_code)
         return message
-
-    def _extend_deadline(self, deadline: float, size: int) -> float:
-        """Return the body's deadline after `size` more bytes have arrived."""
-        extended = deadline + size / UPLOAD_BYTES_PER_SECOND_MIN
-        if self._scope.get(MAX_BODY_SIZE_SCOPE_KEY, 0) <= MAX_BODY_BYTES:
-            return extended
-        # Time at the lower rate cannot be saved up. Otherwise one fast megabyte would allow 17 minutes of silence.
-        latest = asyncio.get_running_loop().time() + self._body_timeout_seconds
-        return max(extended, min(deadline + size / SLOW_UPLOAD_BYTES_PER_SECOND_MIN, latest))
 
     async def _send(self, message: Message) -> None:
         with self._memory.waiting_for_client() if self._memory.connection.is_write_paused else nullcontext():

@@ -108,7 +108,7 @@ def step_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
 
 
 def _timeout_ms(context: ServiceContext, command: ActionCommand) -> int:
-    settings = context.participant_settings
+    settings = context.settings
     if command.mode is ExecutionMode.PREPARE:
         return round((settings.prepared_tx_resolve_after_seconds + settings.breakpoint_seconds) * 1000)
     return command.hold_timeout_ms or round((settings.hold_timeout_seconds + settings.breakpoint_seconds) * 1000)

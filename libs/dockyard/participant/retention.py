@@ -243,7 +243,7 @@ class ActionKeyPurge:
     def __init__(self, context: ServiceContext) -> None:
         self.actions: set[str] = set()
         self._database = context.database
-        settings = context.participant_settings
+        settings = context.settings
         days = max(settings.transaction_history_retention_days, settings.idempotency_key_retention_days)
         self._seconds = days * SECONDS_PER_DAY
         self._scanned_until = EPOCH
@@ -270,7 +270,7 @@ class DistributedTransactionPurge:
         self._database = context.database
         self._clock = context.clock
         self._coordinators = context.get(CoordinatorDirectory)
-        self._seconds = context.participant_settings.transaction_history_retention_days * SECONDS_PER_DAY
+        self._seconds = context.settings.transaction_history_retention_days * SECONDS_PER_DAY
 
     async def steps(self) -> AsyncGenerator[int, None]:
         """Delete the records in batches, and yield the number of transactions in each.

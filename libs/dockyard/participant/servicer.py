@@ -263,7 +263,7 @@ def _estimate_bytes(result: participant_pb2.Result) -> int:
 def create_servicer(context: ServiceContext) -> ParticipantServicer:
     """Create the servicer that executes coordinators' commands with the service's actions."""
     runtime = context.get(ParticipantRuntime)
-    slow_seconds_max = context.participant_settings.batch_response_timeout_seconds
+    slow_seconds_max = context.settings.batch_response_timeout_seconds
     return ParticipantServicer(ActionDispatcher(runtime).execute, runtime.get_trail, context.clock, slow_seconds_max)
 
 

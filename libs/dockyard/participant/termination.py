@@ -302,13 +302,13 @@ class HoldResolver:
             return (await connection.execute(SELECT_EXPIRED, values)).column()
 
     async def _sleep(self, failures: int) -> None:
-        interval_seconds = self._context.participant_settings.hold_resolve_interval_seconds
+        interval_seconds = self._context.settings.hold_resolve_interval_seconds
         backoff_seconds = min(interval_seconds * 2 ** min(failures, 10), BACKOFF_SECONDS_MAX)
         await self._context.clock.sleep(max(interval_seconds, backoff_seconds))
 
     async def _sleep_while_idle(self) -> None:
         """Sleep longer, but not beyond the time at which a new hold with a default timeout could expire."""
-        settings = self._context.participant_settings
+        settings = self._context.settings
         interval_seconds = settings.hold_resolve_interval_seconds
         timeout_seconds = min(settings.hold_timeout_seconds, settings.prepared_tx_resolve_after_seconds)
         seconds = min(IDLE_INTERVAL_FACTOR * interval_seconds, timeout_seconds)

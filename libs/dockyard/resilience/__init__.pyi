@@ -5,3 +5,5 @@ from .circuit_breaker import BreakerConfig as BreakerConfig
 from .failure_classification import retry_after_seconds as retry_after_seconds
 from .gcra import RateLimitPolicy as RateLimitPolicy
 from .grpc_service_client import GrpcServiceClient as GrpcServiceClient
+from .http_client import BREAKER_KEY as BREAKER_KEY
+from .http_client import EARLIER_ATTEMPT_IN_DOUBT as EARLIER_ATTEMPT_IN_DOUBT

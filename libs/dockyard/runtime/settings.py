@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 from pydantic.fields import FieldInfo
@@ -65,7 +65,7 @@ class _SecretFileAndUnknownEnvSource(PydanticBaseSettingsSource):
             field = name.removesuffix("_file")
             if variable.isupper() and field in fields:
                 values[field] = self.get_field_value(fields[field], field)[0]
-            elif not (issubclass(self.settings_cls, ServiceSettings) and field in FEATURE_SETTINGS):
+            else:
                 values[name] = value
         return values
 
@@ -202,10 +202,7 @@ class AuthSettings(Settings):
 
 
 class ServiceSettings(AuthSettings, DatabaseSettings):
-    """The settings that all services share: ports, database, Redis, TLS, logging, shutdown and retention.
-
-    A service with a coordinator or with actions also has their settings. `Service.settings_class` has all of them.
-    """
+    """The framework's settings: ports, database, Redis, TLS, logging, shutdown, retention and coordination."""
 
     redis_url: str = Field(
         default="",
@@ -262,6 +259,13 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         le=100_000,
         description="Default rate limit: requests in ten seconds by one user to one route or gRPC method of one"
         " replica. It is ten times as high where a scope is required. A route's own rate limit replaces it.",
+    )
+    http_body_timeout_seconds: float = Field(
+        default=30,
+        gt=0,
+        le=3600,
+        description="How long a client may take to send a request body, plus a second for each 64 KiB, or to accept a"
+        " part of a streamed response or a WebSocket message.",
     )
     request_memory_mib: int = Field(
         default=DEFAULT_REQUEST_MEMORY_MIB,
@@ -339,64 +343,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         le=3650,
         description="How long an `Idempotency-Key` is stored. During this time, a duplicate request has no effect.",
     )
-    breakpoint_seconds: float = Field(
-        default=0,
-        ge=0,
-        le=86_400,
-        description="For development only: time that is added to the timeouts that a process at a breakpoint would"
-        " exceed. `dockyard dev --except` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
-    )
 
-    @field_validator("redis_namespace")
-    @classmethod
-    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
-        # There is no default: two installations that shared it would execute each other's commands.
-        if info.data.get("redis_url") and not namespace:
-            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
-        return namespace
-
-    @field_validator("cors_allow_credentials")
-    @classmethod
-    def _refuse_with_any_origin(cls, is_allowed: bool, info: ValidationInfo) -> bool:
-        if is_allowed and "*" in split_list(info.data.get("cors_origins", "")):
-            raise PydanticCustomError("cors", "any site could act as its visitors; replace `*` in CORS_ORIGINS")
-        return is_allowed
-
-    @field_validator("breakpoint_seconds", "abandon_changed_sagas", check_fields=False)
-    @classmethod
-    def _refuse_outside_development(cls, value: float | bool, info: ValidationInfo) -> float | bool:
-        # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
-        if value and not (info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"):
-            raise PydanticCustomError(
-                "development_only", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
-            )
-        return value
-
-    @field_validator("peer_secrets", mode="before")
-    @classmethod
-    def _parse_secret_file(cls, value: object) -> object:
-        return json.loads(value) if isinstance(value, str) else value
-
-    @classmethod
-    def of(cls, settings: "ServiceSettings") -> Self:
-        """Return a service's settings as this class, with the defaults for the fields that they lack."""
-        return cls.model_construct(**dict(settings))
-
-    @property
-    def database_lock_timeout_seconds(self) -> float:
-        """The limit of a wait for a lock. It ends first, so that a locked row is not a handler's failure."""
-        return LOCK_TIMEOUT_RATIO * min(self.handler_timeout_seconds, self.database_statement_timeout_seconds)
-
-    @property
-    def purge_interval_seconds(self) -> float:
-        """The interval between purges of expired records: a minute, or less if records expire within minutes."""
-        retention_seconds = timedelta(days=self.idempotency_key_retention_days).total_seconds()
-        return min(max(retention_seconds / 20, 0.5), 60)
-
-
-class DistributedTransactionSettings(ServiceSettings):
-    """The settings that coordinators and participants share."""
-
+    # Coordinators and participants.
     transaction_history_retention_days: float = Field(
         default=90,
         gt=0,
@@ -421,10 +369,7 @@ class DistributedTransactionSettings(ServiceSettings):
         " its calls are parked only after a day.",
     )
 
-
-class CoordinatorSettings(DistributedTransactionSettings):
-    """The settings of a service that has a coordinator."""
-
+    # Coordinators.
     lease_seconds: float = Field(
         default=4,
         ge=1,
@@ -445,17 +390,8 @@ class CoordinatorSettings(DistributedTransactionSettings):
     audit_trail_timeout_seconds: float = Field(
         default=0.5, gt=0, le=60, description="How long a timeline waits for each participant's records."
     )
-    abandon_changed_sagas: bool = Field(
-        default=False,
-        description="For development only: at startup, close the unfinished sagas whose steps were changed or removed,"
-        " without compensation. `dockyard dev --abandon-sagas` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
-        " 127.0.0.1.",
-    )
 
-
-class ParticipantSettings(DistributedTransactionSettings):
-    """The settings of a service that has actions."""
-
+    # Participants.
     hold_timeout_seconds: float = Field(
         default=60,
         gt=0,
@@ -477,27 +413,60 @@ class ParticipantSettings(DistributedTransactionSettings):
         description="How long a slow command may delay the results of the other commands in its batch.",
     )
 
-    @property
-    def hold_resolve_interval_seconds(self) -> float:
-        """The interval between checks for expired holds: a second, or less if holds expire within two."""
-        return min(max(min(self.hold_timeout_seconds, self.prepared_tx_resolve_after_seconds) / 2, 0.1), 1)
-
-
-class DevelopmentSettings(ServiceSettings):
-    """The settings with which tests control a service. Only a service with a development key accepts them."""
-
+    # Development and tests.
+    breakpoint_seconds: float = Field(
+        default=0,
+        ge=0,
+        le=86_400,
+        description="For development only: time that is added to the timeouts that a process at a breakpoint would"
+        " exceed. `dockyard dev --except` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
+    )
+    abandon_changed_sagas: bool = Field(
+        default=False,
+        description="For development only: at startup, close the unfinished sagas whose steps were changed or removed,"
+        " without compensation. `dockyard dev --abandon-sagas` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
+        " 127.0.0.1.",
+    )
     # The defaults are not validated, because Pydantic 2.12.0 gives their validator no field name.
     failpoint: str = Field(
-        default="", validate_default=False, description="The failpoint at which the process kills itself with SIGKILL."
+        default="",
+        validate_default=False,
+        description="For tests only: the failpoint at which the process kills itself with SIGKILL. Requires"
+        " `AUTH_DEVELOPMENT_KEY`.",
     )
     group_commit_timeout_seconds: float = Field(
         default=1,
         validate_default=False,
         gt=0,
         le=60,
-        description="How long the handlers of a group may take together before each runs again alone. Raise it, so"
-        " that a slow machine does not split groups.",
+        description="For tests only: how long the handlers of a group may take together before each runs again alone."
+        " Raise it, so that a slow machine does not split groups. Requires `AUTH_DEVELOPMENT_KEY`.",
     )
+
+    @field_validator("redis_namespace")
+    @classmethod
+    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
+        # There is no default: two installations that shared it would execute each other's commands.
+        if info.data.get("redis_url") and not namespace:
+            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
+        return namespace
+
+    @field_validator("cors_allow_credentials")
+    @classmethod
+    def _refuse_with_any_origin(cls, is_allowed: bool, info: ValidationInfo) -> bool:
+        if is_allowed and "*" in split_list(info.data.get("cors_origins", "")):
+            raise PydanticCustomError("cors", "any site could act as its visitors; replace `*` in CORS_ORIGINS")
+        return is_allowed
+
+    @field_validator("breakpoint_seconds", "abandon_changed_sagas")
+    @classmethod
+    def _refuse_outside_development(cls, value: float | bool, info: ValidationInfo) -> float | bool:
+        # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
+        if value and not (info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"):
+            raise PydanticCustomError(
+                "development_only", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
+            )
+        return value
 
     @field_validator("failpoint", "group_commit_timeout_seconds")
     @classmethod
@@ -506,17 +475,26 @@ class DevelopmentSettings(ServiceSettings):
             raise PydanticCustomError("development_only", "allowed only with AUTH_DEVELOPMENT_KEY; remove it")
         return value
 
+    @field_validator("peer_secrets", mode="before")
+    @classmethod
+    def _parse_secret_file(cls, value: object) -> object:
+        return json.loads(value) if isinstance(value, str) else value
 
-# A service that lacks the feature ignores their variables, so a deployment can give all services the same values.
-FEATURE_SETTINGS = CoordinatorSettings.model_fields.keys() | ParticipantSettings.model_fields.keys()
+    @property
+    def database_lock_timeout_seconds(self) -> float:
+        """The limit of a wait for a lock. It ends first, so that a locked row is not a handler's failure."""
+        return LOCK_TIMEOUT_RATIO * min(self.handler_timeout_seconds, self.database_statement_timeout_seconds)
 
+    @property
+    def hold_resolve_interval_seconds(self) -> float:
+        """The interval between checks for expired holds: a second, or less if holds expire within two."""
+        return min(max(min(self.hold_timeout_seconds, self.prepared_tx_resolve_after_seconds) / 2, 0.1), 1)
 
-def add_settings(cls: type[S], feature: type[ServiceSettings]) -> type[S]:
-    """Return a subclass of a service's settings class that also has the settings of a feature."""
-    if issubclass(cls, feature):
-        return cls
-    namespace = {"model_config": cls.model_config, "__module__": cls.__module__}
-    return type(cls.__name__, (cls, feature), namespace)
+    @property
+    def purge_interval_seconds(self) -> float:
+        """The interval between purges of expired records: a minute, or less if records expire within minutes."""
+        retention_seconds = timedelta(days=self.idempotency_key_retention_days).total_seconds()
+        return min(max(retention_seconds / 20, 0.5), 60)
 
 
 def split_list(setting: str) -> list[str]:

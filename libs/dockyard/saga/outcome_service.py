@@ -75,9 +75,7 @@ class OutcomeService:
         self._runtime = runtime
         self._context = runtime.context
         self._source = source
-        self._retention_seconds = (
-            self._context.coordinator_settings.transaction_history_retention_days * SECONDS_PER_DAY
-        )
+        self._retention_seconds = self._context.settings.transaction_history_retention_days * SECONDS_PER_DAY
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[CoordinatorOutcome]:
         """Return the outcome of each distributed transaction, after trying to abort those that are undecided."""

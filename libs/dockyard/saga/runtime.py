@@ -147,7 +147,7 @@ class CoordinatorRuntime:
         sagas = declared.sagas
         self.log = PostgresSagaLog(context.reserved_database, declared.runnable_keys)
         self._cohorts: set[CohortScheduler] = set()
-        settings = context.coordinator_settings
+        settings = context.settings
         self.participants = {name: open_participant(context, name) for name in participants_of(*sagas.values())}
         clients = [context.grpc_client(name) for name in self.participants if name != context.name]
         self.isolation = IsolationDetector(clients, context.membership, context.cluster_database, context.clock)
@@ -182,7 +182,7 @@ class CoordinatorRuntime:
 
     def _add_tasks(self) -> None:
         context = self.context
-        database, clock, settings = context.database, context.clock, context.coordinator_settings
+        database, clock, settings = context.database, context.clock, context.settings
         purge = saga_purge(database, settings.transaction_history_retention_days, clock)
         runnable = {"runnable_keys": self.declared.runnable_keys}
         stall_monitor = BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS, runnable)
@@ -330,7 +330,7 @@ class CoordinatorRuntime:
         """Resume the flagged sagas that this replica can run, until cancelled."""
         context, values = self.context, {"runnable_keys": self.declared.runnable_keys, "limit": RESUME_PAGE_SIZE}
         while True:
-            await context.clock.sleep(context.coordinator_settings.recovery_interval_seconds)
+            await context.clock.sleep(context.settings.recovery_interval_seconds)
             # An outage is not logged here: the components that need the database already report it.
             with suppress(UnavailableError, InDoubtError, LogConflictError):
                 async with context.database.transaction() as connection:

@@ -171,7 +171,7 @@ async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, Co
                 problem = await _find_adoption_problem(connection, declared, unfinished)
             else:
                 problem = _find_problem(declared, unfinished, all_unfinished, is_new_release=is_new_release)
-            if problem and context.coordinator_settings.abandon_changed_sagas:
+            if problem and context.settings.abandon_changed_sagas:
                 await _abandon(connection, unfinished, context.clock.now())
             elif problem:
                 problems.append(problem)

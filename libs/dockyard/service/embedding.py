@@ -28,7 +28,7 @@ from dockyard.http.problem_details import on_dockyard_error, to_http_status, to_
 from dockyard.http.server import HttpServer
 from dockyard.runtime import failpoints
 from dockyard.runtime.request_metadata import BACKGROUND_METADATA, use_request_metadata
-from dockyard.runtime.settings import DevelopmentSettings, InvalidSettingsError, ServiceSettings, load_settings
+from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_settings
 from dockyard.runtime.sockets import bind_http
 from dockyard.service.serve import ServiceComponents, create_admin_options, run_components
 from dockyard.telemetry.logs import create_json_handler
@@ -189,7 +189,7 @@ async def run_embedded(settings: ServiceSettings, components: ServiceComponents)
 
     No error of a task is fatal, because the process is the application's. The task is restarted with backoff.
     """
-    failpoints.arm(DevelopmentSettings.of(settings).failpoint)
+    failpoints.arm(settings.failpoint)
     with ExitStack() as stack:
         servers = []
         if settings.admin_http_port:

@@ -38,7 +38,6 @@ from dockyard.runtime.memory_budget import MIB
 from dockyard.runtime.service_module import find_service_module
 from dockyard.runtime.settings import (
     DatabaseSettings,
-    DevelopmentSettings,
     InvalidSettingsError,
     ServiceSettings,
     load_migration_settings,
@@ -175,7 +174,7 @@ def _start(service: ServiceDefinition[S]) -> int:
     settings = load_settings(service.settings)
     configure_logging(service.name, settings.log_level)
     tracer_provider = create_tracer_provider(service.name)
-    failpoints.arm(DevelopmentSettings.of(settings).failpoint)
+    failpoints.arm(settings.failpoint)
     trace.set_tracer_provider(tracer_provider)
     try:
         return _run(service.name, lambda: _serve(service, settings))
@@ -324,6 +323,7 @@ def create_admin_options(settings: ServiceSettings, *, has_access_log: bool = Fa
     """Return the options of the admin port's server."""
     return HttpServerOptions(
         settings.drain_seconds,
+        settings.http_body_timeout_seconds,
         allowed_hosts=split_list(settings.allowed_hosts),
         certificates=get_certificate_store(settings.tls_directory),
         memory_bytes=ADMIN_MEMORY_BYTES,

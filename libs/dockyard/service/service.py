@@ -68,13 +68,7 @@ from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare_failpoints
-from dockyard.runtime.settings import (
-    CoordinatorSettings,
-    DevelopmentSettings,
-    ParticipantSettings,
-    ServiceSettings,
-    add_settings,
-)
+from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga.admin.http_api import transaction_router
 from dockyard.saga.admin.types import DistributedTransactionSource
 from dockyard.saga.builder import Saga
@@ -150,7 +144,7 @@ class Service(Generic[S]):
     Attributes:
         app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
         admin_app: The FastAPI application for operators, which is served on its own port.
-        settings_class: `settings`, plus the settings of the coordinator and the actions that have been declared.
+        settings_class: `settings`, with the prefix of this service's variables.
         choreography_rules: The rules that were passed to `choreography`, for `validate_rules`.
         imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
     """
@@ -176,8 +170,7 @@ class Service(Generic[S]):
         self.metadata = metadata
         self.migrations = migrations
         namespace = {"model_config": {"env_prefix": f"DOCKYARD_{name.upper()}_"}, "__module__": settings.__module__}
-        prefixed = cast(type[S], type(settings.__name__, (settings,), namespace))
-        self.settings_class = add_settings(prefixed, DevelopmentSettings)
+        self.settings_class = cast(type[S], type(settings.__name__, (settings,), namespace))
         self._apis = ServiceApis(name, description, app_options or {}, json_limits, lambda: self.context)
         self.app: FastAPI = self._apis.app
         self.admin_app: FastAPI = self._apis.admin_app
@@ -418,7 +411,6 @@ class Service(Generic[S]):
             raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")
         self._reserve_name(action.name)
         if not self._actions:
-            self.settings_class = add_settings(self.settings_class, ParticipantSettings)
             self.add_servicer(
                 PARTICIPANT_SERVICE, lambda: create_servicer(self.context), add_ParticipantServiceServicer_to_server
             )
@@ -503,7 +495,6 @@ class Service(Generic[S]):
         if any(servicer.name == COORDINATOR_SERVICE for servicer in self._apis.servicers):
             raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas at once")
         compiled = compile_sagas(self.name, sagas)
-        self.settings_class = add_settings(self.settings_class, CoordinatorSettings)
         for tracker in choreographies:
             self.resource(tracker._open)
         if choreographies:
@@ -757,8 +748,8 @@ class Service(Generic[S]):
         method is idempotent or the request has an `Idempotency-Key`. The last response is returned whatever its status.
         Without one, a request raises an `httpx.TransportError` that is also `UnavailableError` or `InDoubtError`.
 
-        Failing requests with the same value in the request extension ``dockyard.breaker_key`` count once towards
-        opening the breaker. The response extension ``dockyard.earlier_attempt_in_doubt`` is True if the server may have
+        Failing requests with the same value in the request extension `BREAKER_KEY` count once towards
+        opening the breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have
         processed an earlier attempt.
 
         Args:

@@ -8,8 +8,8 @@ import pytest
 from joserfc.jwk import OctKey, RSAKey
 from pydantic import ValidationError
 
+from dockyard import ServiceSettings
 from dockyard.errors import StartupError
-from dockyard.runtime.settings import CoordinatorSettings, DevelopmentSettings, add_settings
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, call, new_key, service, trusting
 from tests.running_service import RunningService, run_service
@@ -116,9 +116,7 @@ async def test_claims_and_type_are_settings(issuer: Issuer, database_url: str, c
 )
 def test_unsafe_settings_are_refused(values: dict[str, Any], message: str) -> None:
     with pytest.raises(ValidationError, match=message):
-        add_settings(CoordinatorSettings, DevelopmentSettings)(
-            database_url="postgresql://db/x", http_port=1, admin_http_port=2, **values
-        )
+        ServiceSettings(database_url="postgresql://db/x", http_port=1, admin_http_port=2, **values)
 
 
 @pytest.mark.parametrize(("key", "message"), [("", "set AUTH_ISSUER"), ("abc", "AUTH_DEVELOPMENT_KEY is not")])

@@ -3,7 +3,6 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from dockyard import ServiceSettings
-from dockyard.runtime.settings import CoordinatorSettings
 from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import EFFECTS_DDL, FakeParticipant, Trips, serve_participant
 from tests.tokens import ISSUER, PEER_SECRET
@@ -19,7 +18,7 @@ async def hotels() -> AsyncIterator[FakeParticipant]:
 @pytest_asyncio.fixture
 async def settings(make_database: DatabaseFactory, hotels: FakeParticipant) -> ServiceSettings:
     """Create the coordinator's database, with the framework's tables and one for the effects of local steps."""
-    return CoordinatorSettings(
+    return ServiceSettings(
         database_url=await make_database("trips", seed_sql=[EFFECTS_DDL]),
         http_port=1,
         admin_http_port=1,

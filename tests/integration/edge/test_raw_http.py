@@ -33,7 +33,7 @@ from tests.integration.edge.raw_http_cases import (
     post,
 )
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS, work_for
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 STATUS_LINE = re.compile(rb"HTTP/1\.1 (\d{3}) ")
 MEGABYTE = b"a" * 1_000_000
@@ -186,25 +186,6 @@ async def test_an_unfinished_body_times_out_and_the_connection_is_closed(app: Fa
         await send(connection, [post(PIER_JSON)[:-9]])
         problem = parse_problem(await receive(connection))
     assert (problem.status, problem.code) == (408, "request-timeout")
-
-
-async def test_only_a_route_for_large_bodies_waits_for_a_slow_client_and_only_while_it_sends(app: FastAPI) -> None:
-    """Two clients send 5 KiB a second for longer than the timeout. The third stops after a burst."""
-
-    async def upload(path: bytes, pieces: list[bytes], missing_bytes: int = 0) -> list[int]:
-        length = b"Content-Length: %d" % (sum(map(len, pieces)) + missing_bytes)
-        async with connect(client) as connection:
-            for piece in (get(path, JSON, length, method=b"POST"), *pieces):
-                await send(connection, [piece])
-                await work_for(0.1)
-            return statuses(await receive(connection, 1))
-
-    slow = [*[b" " * 512] * 30, PIER_JSON]
-    # At the lower rate, this would last longer than the test waits.
-    burst = [b" " * 1024 * int(WAIT_TIMEOUT_SECONDS + 10)]
-    async with serve_http(app, replace(HTTP_OPTIONS, body_timeout_seconds=2)) as client:
-        uploads = upload(b"/v1/harbours", slow), upload(b"/v1/piers", slow), upload(b"/v1/harbours", burst, 1)
-        assert list(await asyncio.gather(*uploads)) == [[201], [408], [408]]
 
 
 async def test_a_client_that_expects_100_continue_gets_it(app: FastAPI) -> None:

@@ -20,6 +20,7 @@ from dockyard import (
     Saga,
     SagaRun,
     Service,
+    ServiceSettings,
     Topic,
     Transaction,
 )
@@ -202,9 +203,7 @@ def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
     async def run(service: Service[Any]) -> AsyncIterator[RunningService]:
         url = await make_database("notes", seed_sql=SEED_SQL)
         settings: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": "notes"}
-        settings["group_commit_timeout_seconds"] = service.settings_class.model_fields[
-            "group_commit_timeout_seconds"
-        ].default
+        settings["group_commit_timeout_seconds"] = ServiceSettings.model_fields["group_commit_timeout_seconds"].default
         async with run_service(service, url, background_tasks=True, **settings) as running:
             yield running
 

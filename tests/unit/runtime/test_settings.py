@@ -6,14 +6,7 @@ from pathlib import Path
 import pytest
 from pydantic_settings import SettingsConfigDict
 
-from dockyard import Service
-from dockyard.runtime.settings import (
-    CoordinatorSettings,
-    InvalidSettingsError,
-    ServiceSettings,
-    load_migration_settings,
-    load_settings,
-)
+from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_migration_settings, load_settings
 
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 
@@ -59,22 +52,6 @@ def test_one_message_lists_all_problems_and_no_values(tmp_path: Path, monkeypatc
         "LAMP_REDIS_URL",
     ]
     assert "hunter2" not in str(raised.value)
-
-
-def test_a_service_has_the_settings_of_its_features(monkeypatch: pytest.MonkeyPatch) -> None:
-    class OwnDefaults(ServiceSettings):
-        sagas_in_flight_max: int = 7
-
-    service = Service("lamp", settings=OwnDefaults)
-    variables = {"DATABASE_URL": URL, "HTTP_PORT": "1", "ADMIN_HTTP_PORT": "2", "LEASE_SECONDS": "9"}
-    for name, value in variables.items():
-        monkeypatch.setenv(f"DOCKYARD_LAMP_{name}", value)
-    assert "lease_seconds" not in dict(load_settings(service.settings_class))
-
-    service.coordinator()
-
-    settings = CoordinatorSettings.of(load_settings(service.settings_class))
-    assert (settings.lease_seconds, settings.sagas_in_flight_max) == (9, 7)
 
 
 def test_a_migration_needs_only_the_database_url(monkeypatch: pytest.MonkeyPatch) -> None:

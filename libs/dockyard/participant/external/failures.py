@@ -80,7 +80,7 @@ class FailureRecorder:
             kind: The function, if the attempt had begun to call it.
             lease: If given, the failure counts only if nothing has replaced this lease, such as an earlier record.
         """
-        settings, failure, message = self._context.participant_settings, as_failure(error), _describe(error)
+        settings, failure, message = self._context.settings, as_failure(error), _describe(error)
         is_outage = isinstance(failure, UnavailableError) and not isinstance(failure, HandlerTimeoutError)
         succeeded_at = None if is_outage else self._succeeded_at.get(kind)
         values = {

@@ -130,7 +130,7 @@ class CheckLoop:
         self._notified.set()
 
     async def _repeat(self, check: Callable[[], Awaitable[object]]) -> None:
-        interval_seconds = min(self._context.participant_settings.recovery_interval_seconds, CHECK_INTERVAL_SECONDS_MAX)
+        interval_seconds = min(self._context.settings.recovery_interval_seconds, CHECK_INTERVAL_SECONDS_MAX)
         while True:
             self._notified.clear()
             # An outage is not logged here: the components that need the database already report it.
@@ -148,7 +148,7 @@ class WakeSender(CheckLoop):
 
     async def send_due(self) -> None:
         """Send one page of the notifications that are due."""
-        values = {"seconds": self._context.participant_settings.recovery_interval_seconds, "limit": PAGE_SIZE}
+        values = {"seconds": self._context.settings.recovery_interval_seconds, "limit": PAGE_SIZE}
         rows = list(await self._context.database.execute_write(LEASE_DUE_WAKES, values))
         by_coordinator: dict[str, dict[int, str]] = {}
         for wake_id, coordinator, transaction_id in rows:

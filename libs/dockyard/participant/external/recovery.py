@@ -91,7 +91,7 @@ class CallRecovery(CheckLoop):
         """Lease the due calls for which there is room, run each in a task, and return whether there were any."""
         values = {
             "action": self._action.name,
-            "age_seconds": self._context.participant_settings.recovery_min_age_seconds,
+            "age_seconds": self._context.settings.recovery_min_age_seconds,
             "idle_since": idle_since,
             "seconds": self._executor.functions.attempt_seconds_max,
             "limit": CONCURRENT_CALLS_MAX - self._in_flight,

@@ -256,9 +256,7 @@ class DistributedTransactionAdmin:
         definitions = [saga for _, saga in sagas if saga]
         knows_all_steps = has_saga and len(definitions) == len(sagas)
         participants = participants_of(*definitions) if knows_all_steps else self._participants
-        trails = await self._fetch_trails(
-            participants, transaction_id, context.coordinator_settings.audit_trail_timeout_seconds
-        )
+        trails = await self._fetch_trails(participants, transaction_id, context.settings.audit_trail_timeout_seconds)
         plans = [(stored, SagaTarget.of(saga, stored).saga.plan if saga else None) for stored, saga in sagas]
         timeline = build_timeline(context.name, own, plans, trails, context.clock.now())
         steps = mark_undone_effects(timeline.steps, trails)
