@@ -748,9 +748,9 @@ class Service(Generic[S]):
         method is idempotent or the request has an `Idempotency-Key`. The last response is returned whatever its status.
         Without one, a request raises an `httpx.TransportError` that is also `UnavailableError` or `InDoubtError`.
 
-        Failing requests with the same value in the request extension `BREAKER_KEY` count once towards
-        opening the breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have
-        processed an earlier attempt.
+        Failing requests with the same value in the request extension `BREAKER_KEY` count once towards opening the
+        breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have processed an earlier
+        attempt. Both names are in `dockyard.resilience`.
 
         Args:
             peer: The name under which the settings' `peers` hold the base URL.
