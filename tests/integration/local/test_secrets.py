@@ -203,7 +203,7 @@ URLS = ", ".join(f'"{service.name}": "postgresql://me:hunter2@db/x?sslmode=perha
 @pytest.mark.sweep_except(
     "None-Too many levels of symbolic links-status",
     "target1-invalid address for order-order list",
-    "target2-order|inventory|sslmode-audit",
+    "target2-order|inventory|shipping|sslmode-audit",
 )
 @pytest.mark.parametrize("command", ["status", "order list", "audit", "demo", "bench"])
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ URLS = ", ".join(f'"{service.name}": "postgresql://me:hunter2@db/x?sslmode=perha
     [
         (None, "Too many levels of symbolic links"),
         (PARTIAL_TARGET.replace('"order", "http', '"or\\nder", "http') % URLS, "invalid address for order"),
-        (PARTIAL_TARGET % URLS, "order|inventory|sslmode"),
+        (PARTIAL_TARGET % URLS, "order|inventory|shipping|sslmode"),
     ],
 )
 def test_invalid_target_fails_without_a_traceback(
