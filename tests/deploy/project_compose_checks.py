@@ -49,7 +49,7 @@ class Project:
             (self.directory / ".env").write_text(self.run(str(ROOT / "deploy/offline/bases")))
         if certificate := os.environ.get("PIP_CERT"):
             (self.directory / "ca.pem").write_bytes(Path(certificate).read_bytes())
-            build = {"build": {"network": "host", "entitlements": ["network.host"], "secrets": ["ca"]}}
+            build = {"build": {"network": "host", "secrets": ["ca"]}}
             override = {"services": {"service-image": build, "secrets": build}, "secrets": {"ca": {"file": "ca.pem"}}}
             (self.directory / "docker-compose.override.yml").write_text(yaml.safe_dump(override))
 
