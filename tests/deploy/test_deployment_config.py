@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 from functools import cache
 from hashlib import sha256
@@ -229,6 +230,14 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
     digests = {image: sha256(image.encode()).hexdigest() for image in third_party_images().values()}
     pinned = {f"{name}={image}@sha256:{digests[image]}" for name, image in third_party_images().items()}
     assert (result.returncode, set(result.stdout.splitlines())) == ((0, pinned) if registry_available else (1, set()))
+
+
+def test_pinning_fails_if_it_finds_no_images(tmp_path: Path) -> None:
+    (tmp_path / "deploy").mkdir()
+    script = shutil.copy(ROOT / "deploy/digests", tmp_path / "deploy")
+    result = subprocess.run([script], capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stdout) == (1, "")
+    assert "cannot read the images" in result.stderr
 
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)
