@@ -27,6 +27,11 @@ from fastapi import APIRouter
 
 ended = 0
 noted = []
+routes = APIRouter()
+
+@routes.post("/lamps")
+async def add_lamps(names: list[str]) -> None:
+    pass
 
 async def finish():
     print("noted:", *noted, file=sys.stderr)
@@ -40,7 +45,7 @@ async def loop():
 
 @asynccontextmanager
 async def build(settings):
-    apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
+    apps = create_app("lamp", "Lamps.", routes), create_admin_app("lamp")
     yield ServiceComponents(*apps, background_tasks=[loop], drain=[finish])
 
 sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
@@ -141,6 +146,22 @@ def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
             service.kill()
     assert (public.json()["servers"], public.headers["access-control-allow-origin"]) == ([{"url": "/shop"}], origin)
     assert "servers" not in admin.json() and "access-control-allow-origin" not in admin.headers
+
+
+def test_the_body_timeout_setting_limits_a_slow_client() -> None:
+    port = free_port()
+    script = SERVICE_SCRIPT.format(loop="await asyncio.Event().wait()")
+    environment = environ(port, HTTP_BODY_TIMEOUT_SECONDS="0.05")
+    with subprocess.Popen([sys.executable, "-c", script], env=environment) as service:
+        try:
+            assert wait_for_status(port, "/readyz", 200)
+            with socket.create_connection(("127.0.0.1", port), WAIT_TIMEOUT_SECONDS) as slow:
+                slow.sendall(b"POST /lamps HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n[")
+                response = b"".join(iter(lambda: slow.recv(4096), b""))
+        finally:
+            service.kill()
+    assert response.startswith(b"HTTP/1.1 408 ")
+    assert b"within 0.05 seconds, plus one for each 65536 bytes" in response
 
 
 def test_idle_connection_is_still_served_during_port_handover() -> None:
