@@ -30,17 +30,34 @@ SERVICES: dict[str, type[ServiceSettings]] = {
     "cart": CartSettings,
     "psp": PspSettings,
 }
+# The first field of each section of `ServiceSettings`, and the title of its table.
+SECTIONS = {
+    "database_url": "All services",
+    "transaction_history_retention_days": "Coordinators and participants",
+    "lease_seconds": "Coordinators",
+    "hold_timeout_seconds": "Participants",
+    "breakpoint_seconds": "Development and tests",
+}
 
 
 def render_tables() -> str:
-    """Render a Markdown table of the shared settings, and one for each service that adds its own."""
+    """Render Markdown tables of the shared settings, and one for each service that adds its own."""
     groups = {
-        "All services": ServiceSettings.model_fields,
+        **_split_shared_fields(),
         **{f"The {service} service": _added_fields(settings) for service, settings in SERVICES.items()},
         "The Kafka bridge": KafkaSettings.model_fields,
         "The console": _added_fields(ConsoleSettings),
     }
     return "".join(_table(title, fields) for title, fields in groups.items() if fields) + "\n"
+
+
+def _split_shared_fields() -> Mapping[str, Mapping[str, FieldInfo]]:
+    sections: dict[str, dict[str, FieldInfo]] = {title: {} for title in SECTIONS.values()}
+    title = ""
+    for name, field in ServiceSettings.model_fields.items():
+        title = SECTIONS.get(name, title)
+        sections[title][name] = field
+    return sections
 
 
 def _added_fields(settings: type[Settings]) -> Mapping[str, FieldInfo]:

@@ -413,9 +413,10 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="How long a slow command may delay the results of the other commands in its batch.",
     )
 
-    # Development and tests.
+    # Development and tests. Defaults are not validated, because Pydantic 2.12.0 gives their validator no field name.
     breakpoint_seconds: float = Field(
         default=0,
+        validate_default=False,
         ge=0,
         le=86_400,
         description="For development only: time that is added to the timeouts that a process at a breakpoint would"
@@ -423,16 +424,16 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     )
     abandon_changed_sagas: bool = Field(
         default=False,
+        validate_default=False,
         description="For development only: at startup, close the unfinished sagas whose steps were changed or removed,"
         " without compensation. `dockyard dev --abandon-sagas` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
         " 127.0.0.1.",
     )
-    # The defaults are not validated, because Pydantic 2.12.0 gives their validator no field name.
     failpoint: str = Field(
         default="",
         validate_default=False,
         description="For tests only: the failpoint at which the process kills itself with SIGKILL. Requires"
-        " `AUTH_DEVELOPMENT_KEY`.",
+        " `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
     )
     group_commit_timeout_seconds: float = Field(
         default=1,
@@ -440,7 +441,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         gt=0,
         le=60,
         description="For tests only: how long the handlers of a group may take together before each runs again alone."
-        " Raise it, so that a slow machine does not split groups. Requires `AUTH_DEVELOPMENT_KEY`.",
+        " Raise it, so that a slow machine does not split groups. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
+        " 127.0.0.1.",
     )
 
     @field_validator("redis_namespace")
@@ -458,21 +460,15 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
             raise PydanticCustomError("cors", "any site could act as its visitors; replace `*` in CORS_ORIGINS")
         return is_allowed
 
-    @field_validator("breakpoint_seconds", "abandon_changed_sagas")
+    @field_validator("breakpoint_seconds", "abandon_changed_sagas", "failpoint", "group_commit_timeout_seconds")
     @classmethod
-    def _refuse_outside_development(cls, value: float | bool, info: ValidationInfo) -> float | bool:
+    def _refuse_outside_development(cls, value: object, info: ValidationInfo) -> object:
         # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
-        if value and not (info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"):
+        is_development = info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"
+        if not is_development and value != cls.model_fields[str(info.field_name)].default:
             raise PydanticCustomError(
                 "development_only", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
             )
-        return value
-
-    @field_validator("failpoint", "group_commit_timeout_seconds")
-    @classmethod
-    def _require_development_key(cls, value: object, info: ValidationInfo) -> object:
-        if value != cls.model_fields[str(info.field_name)].default and not info.data.get("auth_development_key"):
-            raise PydanticCustomError("development_only", "allowed only with AUTH_DEVELOPMENT_KEY; remove it")
         return value
 
     @field_validator("peer_secrets", mode="before")

@@ -107,6 +107,8 @@ async def test_claims_and_type_are_settings(issuer: Issuer, database_url: str, c
         ({"auth_development_key": ISSUER.public_key, "host": "::", "breakpoint_seconds": 1}, "allowed only with"),
         ({"auth_issuer": "https://id.example", "abandon_changed_sagas": True}, "allowed only with"),
         ({"auth_issuer": "https://id.example", "failpoint": "saga.started"}, "allowed only with"),
+        ({"auth_development_key": ISSUER.public_key, "host": "::", "failpoint": "saga.started"}, "allowed only with"),
+        ({"auth_issuer": "https://id.example", "group_commit_timeout_seconds": 60}, "allowed only with"),
         ({"auth_issuer": "http://id.example"}, "must be the https URL"),
         ({"auth_jwks_url": "http://id.example/keys"}, "must be the https URL"),
         ({"auth_algorithms": "RS256,HS256"}, "auth_algorithms"),
