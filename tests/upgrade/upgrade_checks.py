@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 from dataclasses import dataclass
+from pathlib import Path
 
 import httpx
 import pytest
@@ -99,16 +100,15 @@ def start_old_project(shell: UserShell) -> None:
 def leave_sagas_in_flight(shell: UserShell) -> str:
     """Kill a coordinator in the middle of each booking, and return the URL of its API."""
     coordinator = json.loads(shell.run(f"python -c '{STOP_COORDINATOR}'"))
+    log = shell.directory.parent / "coordinator.log"
     with create_client(shell, coordinator["url"]) as client:
         for booking in BOOKINGS:
             environ = shell.environ | coordinator["environ"] | {"DOCKYARD_BOOKINGS_FAILPOINT": booking.crash_point}
             command = ["python", "-c", RUN_COORDINATOR_WITHOUT_RECOVERY, "bookings"]
             directory = shell.directory / "services"
-            with subprocess.Popen(command, cwd=directory, env=environ, stderr=subprocess.PIPE, text=True) as process:
+            with log.open("w") as file, subprocess.Popen(command, cwd=directory, env=environ, stderr=file) as process:
                 try:
-                    # A saga that starts before the replica has a lease waits for the recovery, which is off.
-                    assert any("replica joined the cluster" in line for line in process.stderr or ())
-                    eventually(lambda: check_ready(client))
+                    eventually(lambda: check_ready(client, log))
                     with pytest.raises(httpx.TransportError):
                         pytest.fail(f"{booking} did not kill the coordinator: {booking.post(client).text}")
                     assert process.wait(WAIT_TIMEOUT_SECONDS) == -signal.SIGKILL
@@ -149,7 +149,9 @@ def create_client(shell: UserShell, url: str) -> httpx.Client:
     return httpx.Client(base_url=url, headers=headers, timeout=WAIT_TIMEOUT_SECONDS, trust_env=False)
 
 
-def check_ready(client: httpx.Client) -> None:
+def check_ready(client: httpx.Client, log: Path) -> None:
+    # A saga that starts before the replica has a lease waits for the recovery, which is off.
+    assert "replica joined the cluster" in log.read_text()
     try:
         assert client.get("/v1/bookings/unknown").status_code == 404
     except httpx.TransportError as error:

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import re
 import stat
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -196,35 +195,39 @@ def test_service_missing_from_the_target_is_reported(tmp_path: Path) -> None:
         audit_database_urls(target)
 
 
-PARTIAL_TARGET = '{"services": {"order": {"host": "order", "http_port": 1, "grpc_port": 1}}, "database_urls": {%s}}'
-URLS = ", ".join(f'"{service.name}": "postgresql://me:hunter2@db/x?sslmode=perhaps"' for service in SERVICES)
+def write_target(path: Path, host: str) -> None:
+    """Write a target file that has invalid database URLs, and only the order service, without its admin URL."""
+    services = {"order": {"host": host, "http_port": 1, "grpc_port": 1}}
+    urls = {service.name: "postgresql://me:hunter2@db/x?sslmode=perhaps" for service in SERVICES}
+    path.write_text(json.dumps({"services": services, "database_urls": urls, "development_key": ISSUER.private_key}))
 
 
-@pytest.mark.sweep_except(
-    "None-Too many levels of symbolic links-status",
-    "target1-invalid address for order-order list",
-    "target2-order|inventory|shipping|sslmode-audit",
-)
-@pytest.mark.parametrize("command", ["status", "order list", "audit", "demo", "bench"])
-@pytest.mark.parametrize(
-    ("target", "expected"),
-    [
-        (None, "Too many levels of symbolic links"),
-        (PARTIAL_TARGET.replace('"order", "http', '"or\\nder", "http') % URLS, "invalid address for order"),
-        (PARTIAL_TARGET % URLS, "order|inventory|shipping|sslmode"),
-    ],
-)
-def test_invalid_target_fails_without_a_traceback(
-    tmp_path: Path, command: str, target: str | None, expected: str
-) -> None:
+PARTIAL_TARGET_ERRORS = {
+    "status": "the target file has no admin URL for order",
+    "order list": "http://127.0.0.1:1 is not responding",
+    "audit": "`sslmode` parameter must be one of",
+    "demo": "the target file has no address for shipping",
+    "bench": "the target file has no address for shipping",
+}
+
+
+@pytest.mark.sweep_except("loop-status", "newline-order list", "partial-audit")
+@pytest.mark.parametrize("command", PARTIAL_TARGET_ERRORS)
+@pytest.mark.parametrize("defect", ["loop", "newline", "partial"])
+def test_invalid_target_fails_without_a_traceback(tmp_path: Path, command: str, defect: str) -> None:
     path = tmp_path / "target.json"
-    if target is None:
+    if defect == "loop":
         path.symlink_to(path)
+        expected = "Too many levels of symbolic links"
+    elif defect == "newline":
+        write_target(path, "or\nder")
+        expected = "invalid address for order"
     else:
-        path.write_text(json.dumps({**json.loads(target), "development_key": ISSUER.private_key}))
+        write_target(path, "127.0.0.1")
+        expected = PARTIAL_TARGET_ERRORS[command]
     result = run_cli(*command.split(), "--target", str(path))
     assert result.returncode in {1, 3}
-    assert re.search(expected, result.stderr) and "Traceback" not in result.stderr, result.stderr
+    assert expected in result.stderr and "Traceback" not in result.stderr, result.stderr
 
 
 def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
