@@ -4,6 +4,7 @@ import io
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -134,7 +135,12 @@ def _stage_environment(seed: int) -> dict[str, str]:
 
 
 def describe_commit() -> str:
-    """Return the abbreviated id of the current commit, followed by `+` if files have changed since."""
+    """Return the abbreviated id of the current commit, followed by `+` if files have changed since.
+
+    The result is empty without Git, or outside a repository.
+    """
+    if not shutil.which("git"):
+        return ""
     command = ["git", "describe", "--always", "--exclude=*", "--abbrev=8", "--dirty=+"]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 

@@ -34,6 +34,7 @@ FIND_OWNER_PID = """
 """
 
 
+@pytest.mark.skipif(not shutil.which("git"), reason="Git is not installed")
 def test_adopting_dockyard_changes_as_few_lines_as_the_guide_says(tmp_path: Path) -> None:
     copy = shutil.copytree(EXAMPLE, tmp_path / "app")
     subprocess.run(["git", "apply", "--reverse", "adoption.diff"], cwd=copy, check=True)
@@ -47,6 +48,7 @@ def test_adopting_dockyard_changes_as_few_lines_as_the_guide_says(tmp_path: Path
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: a lease names its process only there")
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 async def test_the_guide_gives_an_application_sagas_that_survive_its_crashes(make_database: DatabaseFactory) -> None:
     url = await make_database("library")
     database = await asyncpg.connect(url)

@@ -1,5 +1,6 @@
 """Tests that a new checkout participant that is added as the guide describes keeps the checkout's contract."""
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -10,6 +11,8 @@ from tests.new_participant.shop_copy import EDIT, GENERATE, ShopCopy
 
 # One case for each way to reach the new participant's compensation that `packing_checks.py` leaves out.
 CONTRACT_CASES = "rejected_by_payment or cancelled_while_running or undo_before_do"
+
+pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="Git is not installed")
 
 
 def test_the_guides_edits_of_existing_files_still_apply() -> None:

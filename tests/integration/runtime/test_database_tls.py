@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import ExitStack
 from datetime import timedelta
 from ipaddress import ip_address
 from pathlib import Path
@@ -16,6 +17,7 @@ from dockyard.db.database import Database
 from dockyard.db.schema import check_schema, migrate
 from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import SystemClock
+from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import server_user
 from dockyard_cli.system import HOST
 from psp.service import MIGRATIONS
@@ -52,7 +54,13 @@ def certificate(server_directory: Path) -> Path:
 @pytest.fixture(scope="module")
 def tls_server_url(server_directory: Path, certificate: Path) -> Iterator[str]:
     files = {"ssl_cert_file": str(certificate), "ssl_key_file": str(certificate.with_suffix(".key"))}
-    with private_postgres(server_directory, "tls", ssl="on", **files) as url:
+    with ExitStack() as stack:
+        try:
+            url = stack.enter_context(private_postgres(server_directory, "tls", ssl="on", **files))
+        except HostEnvironmentError as error:
+            if "SSL is not supported by this build" in str(error):
+                pytest.skip("PostgreSQL is built without TLS: install it from your system's packages or conda-forge")
+            raise
         yield url
 
 
