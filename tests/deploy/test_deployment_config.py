@@ -232,12 +232,17 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
     assert (result.returncode, set(result.stdout.splitlines())) == ((0, pinned) if registry_available else (1, set()))
 
 
-def test_pinning_fails_if_it_finds_no_images(tmp_path: Path) -> None:
+def test_pinning_fails_if_it_cannot_read_one_of_the_files(tmp_path: Path) -> None:
     (tmp_path / "deploy").mkdir()
+    shutil.copy(ROOT / "docker-compose.yml", tmp_path)
     script = shutil.copy(ROOT / "deploy/digests", tmp_path / "deploy")
-    result = subprocess.run([script], capture_output=True, text=True, check=False)
-    assert (result.returncode, result.stdout) == (1, "")
-    assert "cannot read the images" in result.stderr
+    client = tmp_path / "docker"
+    client.write_text(FAKE_DOCKER_SCRIPT)
+    client.chmod(0o755)
+    environ = {**os.environ, "DOCKER": str(client)}
+    result = subprocess.run([script], env=environ, capture_output=True, text=True, check=False)
+    assert result.returncode and not result.stdout
+    assert "deploy/Dockerfile" in result.stderr
 
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)
