@@ -33,7 +33,7 @@ from tests.integration.edge.raw_http_cases import (
     post,
 )
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
 STATUS_LINE = re.compile(rb"HTTP/1\.1 (\d{3}) ")
 MEGABYTE = b"a" * 1_000_000
@@ -186,6 +186,17 @@ async def test_an_unfinished_body_times_out_and_the_connection_is_closed(app: Fa
         await send(connection, [post(PIER_JSON)[:-9]])
         problem = parse_problem(await receive(connection))
     assert (problem.status, problem.code) == (408, "request-timeout")
+
+
+async def test_a_large_upload_may_take_longer_than_the_body_timeout(app: FastAPI) -> None:
+    pieces = [b" " * (2 * MAX_BODY_BYTES - len(PIER_JSON)), PIER_JSON]
+    head = get(b"/v1/harbours", JSON, b"Content-Length: %d" % sum(map(len, pieces)), method=b"POST")
+    options = replace(HTTP_OPTIONS, body_timeout_seconds=2)
+    async with serve_http(app, options) as client, connect(client) as connection:
+        await send(connection, [head + pieces[0]])
+        await work_for(options.body_timeout_seconds + 0.5)
+        await send(connection, pieces[1:])
+        assert statuses(await receive(connection, 1)) == [201]
 
 
 async def test_a_client_that_expects_100_continue_gets_it(app: FastAPI) -> None:
