@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal, Self, TypeVar
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 from pydantic.fields import FieldInfo
@@ -413,10 +413,9 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="How long a slow command may delay the results of the other commands in its batch.",
     )
 
-    # Development and tests. Defaults are not validated, because Pydantic 2.12.0 gives their validator no field name.
+    # Development and tests.
     breakpoint_seconds: float = Field(
         default=0,
-        validate_default=False,
         ge=0,
         le=86_400,
         description="For development only: time that is added to the timeouts that a process at a breakpoint would"
@@ -424,20 +423,17 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     )
     abandon_changed_sagas: bool = Field(
         default=False,
-        validate_default=False,
         description="For development only: at startup, close the unfinished sagas whose steps were changed or removed,"
         " without compensation. `dockyard dev --abandon-sagas` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
         " 127.0.0.1.",
     )
     failpoint: str = Field(
         default="",
-        validate_default=False,
         description="For tests only: the failpoint at which the process kills itself with SIGKILL. Requires"
         " `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
     )
     group_commit_timeout_seconds: float = Field(
         default=1,
-        validate_default=False,
         gt=0,
         le=60,
         description="For tests only: how long the handlers of a group may take together before each runs again alone."
@@ -460,16 +456,20 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
             raise PydanticCustomError("cors", "any site could act as its visitors; replace `*` in CORS_ORIGINS")
         return is_allowed
 
-    @field_validator("breakpoint_seconds", "abandon_changed_sagas", "failpoint", "group_commit_timeout_seconds")
-    @classmethod
-    def _refuse_outside_development(cls, value: object, info: ValidationInfo) -> object:
+    @model_validator(mode="after")
+    def _refuse_outside_development(self) -> Self:
         # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
-        is_development = info.data.get("auth_development_key") and info.data.get("host") == "127.0.0.1"
-        if not is_development and value != cls.model_fields[str(info.field_name)].default:
-            raise PydanticCustomError(
-                "development_only", "allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it"
-            )
-        return value
+        if self.auth_development_key and self.host == "127.0.0.1":
+            return self
+        for name in ("breakpoint_seconds", "abandon_changed_sagas", "failpoint", "group_commit_timeout_seconds"):
+            # A subclass may have changed the default.
+            if getattr(self, name) != ServiceSettings.model_fields[name].default:
+                raise PydanticCustomError(
+                    "development_only",
+                    "{variable} is allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it",
+                    {"variable": self.model_config["env_prefix"] + name.upper()},
+                )
+        return self
 
     @field_validator("peer_secrets", mode="before")
     @classmethod
@@ -550,5 +550,7 @@ def _format_problem(variable: str, error_type: str, message: str) -> str:
             return f"{variable} is missing; set it"
         case "unusable_file":
             return f"{variable}_FILE: {message}"
+        case "development_only":
+            return message
         case _:
             return f"{variable}: {message}"

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 
 from dockyard import ServiceSettings
 from dockyard.errors import StartupError
+from dockyard.runtime.settings import InvalidSettingsError, load_settings
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, call, new_key, service, trusting
 from tests.running_service import RunningService, run_service
@@ -119,6 +120,14 @@ async def test_claims_and_type_are_settings(issuer: Issuer, database_url: str, c
 def test_unsafe_settings_are_refused(values: dict[str, Any], message: str) -> None:
     with pytest.raises(ValidationError, match=message):
         ServiceSettings(database_url="postgresql://db/x", http_port=1, admin_http_port=2, **values)
+
+
+def test_a_subclass_cannot_make_a_development_setting_its_default() -> None:
+    class Careless(ServiceSettings):
+        abandon_changed_sagas: bool = True
+
+    with pytest.raises(InvalidSettingsError, match=r"\n  DOCKYARD_SERVICE_ABANDON_CHANGED_SAGAS is allowed only with"):
+        load_settings(Careless, {"database_url": "postgresql://db/x", "http_port": 1, "admin_http_port": 2})
 
 
 @pytest.mark.parametrize(("key", "message"), [("", "set AUTH_ISSUER"), ("abc", "AUTH_DEVELOPMENT_KEY is not")])
