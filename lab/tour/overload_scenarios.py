@@ -30,7 +30,7 @@ STATE_MEANINGS: Mapping[str, tuple[str, Tone]] = {
     "half-open": ("one trial call may pass", "warn"),
 }
 
-ORDERS_PER_BURST, ORDERS_BAR_MAX = 40, 160
+BURST_ORDERS_MIN, BURST_ORDERS_MAX = 40, 160
 COUNT_ORDERS = "SELECT count(*) FROM events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
 
 # Backpressure starts when more than 50 sagas have been running for more than 8 seconds.
@@ -165,13 +165,14 @@ async def rate_limiting(shop: ShopClient[Any], audience: Audience) -> list[Obser
     hers: list[httpx.Response] = []
     others: list[httpx.Response] = []
     while not (limited := _refused(hers, "rate-limited")) and shop.clock.monotonic() < deadline:
-        # These orders need no checkout, so even a slow machine serves them faster than the quota refills.
-        burst = await asyncio.gather(*(shop.try_to_place(mallory, "unicorn") for _ in range(ORDERS_PER_BURST)))
+        # A busy machine may serve orders more slowly than the quota refills, so the bursts grow beyond the quota.
+        size = min(max(len(hers), BURST_ORDERS_MIN), BURST_ORDERS_MAX)
+        burst = await asyncio.gather(*(shop.try_to_place(mallory, "unicorn") for _ in range(size)))
         hers += burst
         others.append(await shop.try_to_place("grace"))
         text = f"Mallory: {_describe(burst, 'served')}. Grace: {_describe(others[-1:], 'served')}."
         audience.tell(
-            text, "" if all(response.is_success for response in burst) else "warn", bar=len(hers) / ORDERS_BAR_MAX
+            text, "" if all(response.is_success for response in burst) else "warn", bar=len(hers) / BURST_ORDERS_MAX
         )
     for response in limited[:1]:
         for header in ("RateLimit-Policy", "Retry-After"):
