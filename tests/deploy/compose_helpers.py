@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -183,12 +184,23 @@ class ComposeProject:
         return dict(json.loads(self.compose("run", "--rm", "-T", "dockyard", *arguments, "--json")))
 
     def peak_memory_mib(self) -> dict[str, float]:
-        """Return the peak memory usage of each long-running container so far, in MiB."""
-        peaks = {}
-        for name in LONG_RUNNING_SERVICES:
-            container = self.docker.run("inspect", "--format", "{{.Id}}", self.container(name)).strip()
-            peaks[name] = _peak_bytes(container) / 2**20
-        return peaks
+        """Return the peak memory usage of each long-running container so far, with its page cache, in MiB."""
+        return {
+            name: int(self._read_cgroup(name, "memory.peak", "memory.max_usage_in_bytes") or 0) / 2**20
+            for name in LONG_RUNNING_SERVICES
+        }
+
+    def memory_without_cache_mib(self, service: str) -> float:
+        """Return a container's current memory usage without the page cache, which the kernel can reclaim, in MiB."""
+        usage = int(self._read_cgroup(service, "memory.current", "memory.usage_in_bytes") or 0)
+        cache = re.findall(r"^(?:in)?active_file (\d+)$", self._read_cgroup(service, "memory.stat"), re.MULTILINE)
+        return (usage - sum(map(int, cache))) / 2**20
+
+    def _read_cgroup(self, service: str, *names: str) -> str:
+        """Return a file of a container's cgroup, given its names in v2 and v1. It is empty if it is not available."""
+        container = self.docker.run("inspect", "--format", "{{.Id}}", self.container(service)).strip()
+        paths = (path for name in names for path in Path("/sys/fs/cgroup").glob(f"**/*{container}*/{name}"))
+        return next((path.read_text() for path in paths), "")
 
 
 @contextmanager
@@ -248,14 +260,6 @@ def find_failures(summary: Mapping[str, Any]) -> list[str]:
 def has_one_complete_trace(traces: Sequence[Mapping[str, Any]]) -> bool:
     """Return whether a search in Jaeger found exactly one trace, and it has spans of every service."""
     return [{item["serviceName"] for item in trace["processes"].values()} for trace in traces] == [{*CHECKOUT_SERVICES}]
-
-
-def _peak_bytes(container: str) -> int:
-    """Return a container's peak memory usage from cgroup v1 or v2, or 0 if it is not available."""
-    for pattern in (f"memory/**/{container}/memory.max_usage_in_bytes", f"**/*{container}*/memory.peak"):
-        for path in Path("/sys/fs/cgroup").glob(pattern):
-            return int(path.read_text())
-    return 0
 
 
 def _fails(command: Sequence[str]) -> bool:
