@@ -61,7 +61,11 @@ class ShopClient(Generic[P]):
     async def try_to_place(self, customer: str, sku: str = "bulb") -> httpx.Response:
         """Send one request for an order, and return the response, whatever its status."""
         url = f"{self.api.urls['order']}/v1/orders"
-        return await self.api.http.post(url, json=_build_order(sku), headers=self._build_headers(customer))
+        headers = self._build_headers(customer)
+        # In a large burst, the request may wait long for a connection.
+        return await self.api.http.post(
+            url, json=_build_order(sku), headers=headers, timeout=EXPERIMENT_TIMEOUT_SECONDS
+        )
 
     def _build_headers(self, customer: str, key: str = "") -> dict[str, str]:
         if customer not in self._credentials:

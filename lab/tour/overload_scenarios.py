@@ -165,7 +165,7 @@ async def rate_limiting(shop: ShopClient[Any], audience: Audience) -> list[Obser
     hers: list[httpx.Response] = []
     others: list[httpx.Response] = []
     while not (limited := _refused(hers, "rate-limited")) and shop.clock.monotonic() < deadline:
-        # A busy machine may serve orders more slowly than the quota refills, so the bursts grow beyond the quota.
+        # A busy machine serves orders hardly faster than the quota refills. Larger bursts use it up as they arrive.
         size = min(max(len(hers), BURST_ORDERS_MIN), BURST_ORDERS_MAX)
         burst = await asyncio.gather(*(shop.try_to_place(mallory, "unicorn") for _ in range(size)))
         hers += burst
