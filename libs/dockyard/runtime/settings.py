@@ -35,7 +35,7 @@ S = TypeVar("S", bound="Settings")
 
 
 class InvalidSettingsError(Exception):
-    """An error that lists all invalid settings, one per line, without their values, which may be secrets."""
+    """An error that lists invalid settings, without their values, which may be secrets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -459,16 +459,18 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     @model_validator(mode="after")
     def _refuse_outside_development(self) -> Self:
         # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
-        if self.auth_development_key and self.host == "127.0.0.1":
-            return self
-        for name in ("breakpoint_seconds", "abandon_changed_sagas", "failpoint", "group_commit_timeout_seconds"):
-            # A subclass may have changed the default.
-            if getattr(self, name) != ServiceSettings.model_fields[name].default:
-                raise PydanticCustomError(
-                    "development_only",
-                    "{variable} is allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; remove it",
-                    {"variable": self.model_config["env_prefix"] + name.upper()},
-                )
+        variables = [
+            self.model_config["env_prefix"] + name.upper()
+            for name in ("breakpoint_seconds", "abandon_changed_sagas", "failpoint", "group_commit_timeout_seconds")
+            # Not the default of this instance's class, which a subclass may have changed.
+            if getattr(self, name) != ServiceSettings.model_fields[name].default
+        ]
+        if variables and not (self.auth_development_key and self.host == "127.0.0.1"):
+            raise PydanticCustomError(
+                "development_only",
+                "{variables}: allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; restore the default",
+                {"variables": ", ".join(variables)},
+            )
         return self
 
     @field_validator("peer_secrets", mode="before")

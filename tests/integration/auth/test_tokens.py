@@ -126,8 +126,10 @@ def test_a_subclass_cannot_make_a_development_setting_its_default() -> None:
     class Careless(ServiceSettings):
         abandon_changed_sagas: bool = True
 
-    with pytest.raises(InvalidSettingsError, match=r"\n  DOCKYARD_SERVICE_ABANDON_CHANGED_SAGAS is allowed only with"):
-        load_settings(Careless, {"database_url": "postgresql://db/x", "http_port": 1, "admin_http_port": 2})
+    values = {"database_url": "postgresql://db/x", "http_port": 1, "admin_http_port": 2, "failpoint": "saga.started"}
+    expected = "\n  DOCKYARD_SERVICE_ABANDON_CHANGED_SAGAS, DOCKYARD_SERVICE_FAILPOINT: allowed only with"
+    with pytest.raises(InvalidSettingsError, match=expected):
+        load_settings(Careless, values)
 
 
 @pytest.mark.parametrize(("key", "message"), [("", "set AUTH_ISSUER"), ("abc", "AUTH_DEVELOPMENT_KEY is not")])
