@@ -227,8 +227,10 @@ class _BodyTimeoutAndDisconnectWatcher:
                 async with asyncio.timeout_at(self._body_deadline):
                     message = await self._receive()
         except TimeoutError:
-            limit = f"{self._body_timeout_seconds:g} seconds, plus one for each {UPLOAD_BYTES_PER_SECOND_MIN} bytes"
-            detail = f"the request body did not arrive within {limit}"
+            detail = (
+                f"the request body did not arrive within {self._body_timeout_seconds:g} seconds,"
+                f" plus one second for each {UPLOAD_BYTES_PER_SECOND_MIN // 1024} KiB received"
+            )
             self._rejection = _rejection(self._scope, 408, "request-timeout", detail)
             raise HTTPException(408, detail) from None
         size = len(message.get("body", b""))

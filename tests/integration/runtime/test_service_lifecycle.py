@@ -161,7 +161,7 @@ def test_the_body_timeout_setting_limits_a_slow_client() -> None:
         finally:
             service.kill()
     assert response.startswith(b"HTTP/1.1 408 ")
-    assert b"within 0.05 seconds, plus one for each 65536 bytes" in response
+    assert b"within 0.05 seconds, plus one second for each 64 KiB received" in response
 
 
 def test_idle_connection_is_still_served_during_port_handover() -> None:
