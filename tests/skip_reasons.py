@@ -14,7 +14,6 @@ ALLOWED_SKIP_REASONS = frozenset(
         "Cassandra is not installed",
         "Chromium is not installed",
         "conda is not installed",
-        "curl is not installed",
         "etcd is not installed",
         "Git is not installed",
         "Go is not installed",

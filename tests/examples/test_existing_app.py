@@ -48,7 +48,6 @@ def test_adopting_dockyard_changes_as_few_lines_as_the_guide_says(tmp_path: Path
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: a lease names its process only there")
-@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 async def test_the_guide_gives_an_application_sagas_that_survive_its_crashes(make_database: DatabaseFactory) -> None:
     url = await make_database("library")
     database = await asyncpg.connect(url)
@@ -92,7 +91,9 @@ async def check_that_another_worker_finishes_the_saga(app: ExistingApp, database
 
 
 async def check_that_a_rollback_starts_no_saga(app: ExistingApp, database: asyncpg.Connection) -> None:
-    app.wait_for_status(int(app.run(REQUEST_LOAN)), "lent")
+    # The guide's command needs curl, which `make test` does not install.
+    loan_id = int(app.run(REQUEST_LOAN)) if shutil.which("curl") else app.request_loan("Dune", "ada").json()
+    app.wait_for_status(loan_id, "lent")
 
     assert app.request_loan("Dune", "ada").status_code == 409
 
