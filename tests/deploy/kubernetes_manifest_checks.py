@@ -51,15 +51,15 @@ ALL_COMPONENTS_OVERLAY = {
         {"name": "observability", "literals": ["otlp_endpoint=http://collector.observability:4317"]}
     ],
 }
-# Measured under a load that saturated the platform.
+# Measured under a load that saturated the platform. The servers' peaks are from the Compose demo, with page caches.
 PEAK_MEMORY_MIB = {
     "order": 122,
     "payment": 125,
     "inventory": 121,
     "shipping": 120,
     "psp": 117,
-    "postgres": 335,
-    "redis": 10,
+    "postgres": 581,
+    "redis": 23,
 }
 MIGRATION_PEAK_MEMORY_MIB = 121
 PEAK_SHARE_MAX = 0.7

@@ -45,7 +45,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          resources: {requests: {cpu: 100m, memory: 768Mi}, limits: {memory: 768Mi}}
+          resources: {requests: {cpu: 100m, memory: 896Mi}, limits: {memory: 896Mi}}
           readinessProbe: &probe
             exec: {command: [pg_isready, --quiet, --host=127.0.0.1, --username=postgres]}
             timeoutSeconds: 5
