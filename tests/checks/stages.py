@@ -142,6 +142,7 @@ SLOW_STAGES = (
         "The travel example and a generated project, from the wheel, and the CLI with an existing application",
         f"make wheel-environment && {PYTEST} tests/examples/travel_checks.py tests/examples/generator_checks.py"
         " tests/examples/existing_app_checks.py",
+        (Requirement("curl", "command -v curl"),),
     ),
     Stage("tutorial", "The tutorial, in an empty directory", f"{PYTEST} tests/examples/tutorial_checks.py"),
     Stage(
