@@ -51,13 +51,15 @@ ALL_COMPONENTS_OVERLAY = {
         {"name": "observability", "literals": ["otlp_endpoint=http://collector.observability:4317"]}
     ],
 }
-# Measured under a load that saturated the platform. The servers' peaks are from the Compose demo, with page caches.
+# The services' figures are from docs/performance.md#growth. PostgreSQL and Redis were measured in the Compose demo,
+# with their page caches.
 PEAK_MEMORY_MIB = {
-    "order": 122,
-    "payment": 125,
-    "inventory": 121,
-    "shipping": 120,
-    "psp": 117,
+    "order": 182,
+    "payment": 170,
+    "inventory": 150,
+    "shipping": 149,
+    "psp": 151,
+    "cart": 143,
     "postgres": 581,
     "redis": 23,
 }
