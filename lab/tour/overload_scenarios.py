@@ -165,7 +165,7 @@ async def rate_limiting(shop: ShopClient[Any], audience: Audience) -> list[Obser
     hers: list[httpx.Response] = []
     others: list[httpx.Response] = []
     while not (limited := _refused(hers, "rate-limited")) and shop.clock.monotonic() < deadline:
-        # A busy machine serves orders hardly faster than the quota refills. Larger bursts use it up as they arrive.
+        # On a busy machine, the quota refills almost as fast as small bursts use it, so the bursts grow.
         size = min(max(len(hers), BURST_ORDERS_MIN), BURST_ORDERS_MAX)
         burst = await asyncio.gather(*(shop.try_to_place(mallory, "unicorn") for _ in range(size)))
         hers += burst

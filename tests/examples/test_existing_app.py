@@ -91,7 +91,7 @@ async def check_that_another_worker_finishes_the_saga(app: ExistingApp, database
 
 
 async def check_that_a_rollback_starts_no_saga(app: ExistingApp, database: asyncpg.Connection) -> None:
-    # The guide's command needs curl, which `make test` does not install.
+    # The guide's command needs curl. Without it, request the loan directly.
     loan_id = int(app.run(REQUEST_LOAN)) if shutil.which("curl") else app.request_loan("Dune", "ada").json()
     app.wait_for_status(loan_id, "lent")
 
