@@ -5,7 +5,6 @@ The pages in docs/ are GitHub-flavoured Markdown, and can be read in the reposit
 1. `pages` copies them to build/pages, with README.md as the home page. It fills in the reference from `reference`,
    draws Mermaid diagrams as SVG files, and adds a page for each source file that a page links to. `dialect` adapts the
    Markdown.
-2. Zensical renders build/pages into build/site, as zensical.toml configures. mkdocstrings renders the docstrings, and
-   pymdownx.snippets includes code from source files.
+2. Zensical renders build/pages into build/site, as zensical.toml configures. mkdocstrings renders the docstrings.
 3. `checks` finds the mistakes that Zensical's strict mode does not.
 """

@@ -86,8 +86,7 @@ class PageWriter:
             language, code = "text", "\n".join(self._list_files(source)) + "\n"
         else:
             language = LANGUAGES.get(source.suffix, source.suffix[1:]) + ' linenums="1"'
-            # The semicolon keeps pymdownx.snippets from acting on the file's section markers.
-            code = re.sub(r"(?=--8<--)", ";", source.read_text())
+            code = source.read_text()
         return f"{SOURCE_PAGE_HEADER}# `{name}`\n\n``````{language}\n{code}``````\n"
 
     def _list_files(self, directory: Path) -> list[str]:

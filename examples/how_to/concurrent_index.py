@@ -6,10 +6,6 @@ revision = "v2"
 down_revision = "v1"
 
 
-# --8<-- [start:upgrade]
 def upgrade() -> None:
     with op.get_context().autocommit_block():
         op.create_index("by_sale", "effects", ["sale"], postgresql_concurrently=True)
-
-
-# --8<-- [end:upgrade]

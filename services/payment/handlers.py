@@ -88,7 +88,6 @@ async def refund(call: ExternalCall, charged: Charged) -> None:
         await provider().refund(charged)
 
 
-# --8<-- [start:pending]
 @charge.cancel_pending
 async def cancel_unconfirmed(call: ExternalCall, request: ChargeCard) -> None:
     """Cancel the charge. The framework then runs `charge` again, and `refund` if the customer was faster."""
@@ -111,7 +110,6 @@ async def _request_charge(call: ExternalCall, request: ChargeCard, *, capture: b
             retry_after_seconds=service.settings.confirmation_poll_seconds,
         ) from None
     return charged
-    # --8<-- [end:pending]
 
 
 async def charge_directly(request: ChargeCard, *, transaction_id: str | None, key: str | None = None) -> Charged:

@@ -42,7 +42,6 @@ class ProviderFailureKind(Enum):
     IN_DOUBT = auto()
 
 
-# --8<-- [start:classification]
 # The first table that matches decides.
 CLASS_BY_CODE: Mapping[tuple[int, str], ProviderFailureKind] = {
     # From the Idempotency-Key draft: the first request is still in progress, or the key was used for another request.
@@ -56,7 +55,6 @@ CLASS_BY_STATUS: Mapping[int, ProviderFailureKind] = {
     **dict.fromkeys((401, 407, 408, 425, 429, 503), ProviderFailureKind.UNAVAILABLE),
 }
 CLASS_BY_STATUS_RANGE: Mapping[int, ProviderFailureKind] = {4: ProviderFailureKind.REJECTED}
-# --8<-- [end:classification]
 
 # The breaker counts customers, not calls: a faulty card fails one customer, an outage fails all.
 BREAKER_CONFIG = BreakerConfig(calls_min=10)
@@ -193,7 +191,6 @@ class PaymentProvider:
             return await self._find_outcome(payment, error, may_block=is_refused or is_retry)
         raise error
 
-    # --8<-- [start:lookup]
     async def _find_outcome(self, payment: Charged, error: DockyardError, *, may_block: bool) -> str:
         """Return the reference of a charge in doubt that took effect. Raise `error` if its outcome stays unknown."""
         found = await self._look_up(payment, error)
@@ -211,7 +208,6 @@ class PaymentProvider:
             case [_FoundCharge(status="declined")]:
                 raise RejectedError("the customer declined the payment", code=CONFIRMATION_DECLINED)
         raise error
-        # --8<-- [end:lookup]
 
     async def _is_confirmed(self, payment: Charged, charge_id: str) -> bool:
         """Read whether the customer has confirmed a charge. Raises `RejectedError` if they no longer can."""

@@ -62,7 +62,6 @@ service = Service(
 )
 
 
-# --8<-- [start:provider]
 @service.resource
 def provider(context: ServiceContext) -> PaymentProvider:
     settings = service.settings
@@ -70,7 +69,6 @@ def provider(context: ServiceContext) -> PaymentProvider:
         context.http_client, "psp", breaker=BREAKER_CONFIG, calls_max=settings.psp_calls_in_flight_max
     )
     return PaymentProvider(create_client, settings.psp_api_key, settings.psp_timeout_seconds)
-    # --8<-- [end:provider]
 
 
 @service.resource

@@ -49,7 +49,6 @@ class RefreshPayment:
     payment_id: str
 
 
-# --8<-- [start:webhook]
 async def verify_webhook(request: Request, _: Annotated[str | None, Security(SIGNATURE_HEADER)]) -> bytes:
     """Return the body of a webhook that the provider has signed within five minutes of now."""
     body, secret = await request.body(), service.settings.psp_webhook_secret
@@ -81,4 +80,3 @@ async def refresh_payment(tx: Transaction, request: RefreshPayment) -> None:
     """Make the action `charge` ask the provider again. A payment is stored before the provider hears of it."""
     if payment := await tx.session.get(Payment, request.payment_id):
         await charge.refresh(tx, payment.transaction_id, payment.step)
-    # --8<-- [end:webhook]

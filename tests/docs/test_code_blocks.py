@@ -1,4 +1,4 @@
-"""Tests that every code block in the documents is included from a file, compared with one, or checked by a test."""
+"""Tests that every code block in the documents is compared with a file or checked by a test, and shows on GitHub."""
 
 import ast
 import re
@@ -17,9 +17,9 @@ from typer.core import TyperGroup
 
 from dockyard_cli.cli import load_all_commands
 from tests.architecture.source_files import ROOT, modules
+from tests.docs.file_copies import FILE_COPY, PAGES
 from tests.examples import tutorial_checks
 
-PAGES = ["README.md", *sorted(str(path.relative_to(ROOT)) for path in (ROOT / "docs").rglob("*.md"))]
 # The blocks that a test runs or compares, by page and language. The test's file must name the page.
 TESTED_BLOCKS = {
     ("README.md", "text"): "tests/e2e/test_readme.py",
@@ -36,7 +36,10 @@ TESTED_BLOCKS = {
 }
 # tests/integration/test_framework_guide.py runs this example, which has no file.
 RUN_EXAMPLE = ("docs/framework.md", "trips/main.py")
-INCLUDE = re.compile(r'--8<-- "(?P<path>[^":]+)(:[a-z][\w-]*)?"')
+# Includes, titles of blocks, admonitions, tabs, mkdocstrings, definition lists, attribute lists and tables of contents.
+SITE_ONLY_SYNTAX = re.compile(
+    r"-8<-|^ *(```[\w-]* +\S|!!! |\?\?\?\+? |=== |::: |: +\S|\[TOC\])|\{(:| [#.])", re.MULTILINE
+)
 EXCERPT = re.compile(r"# (?P<path>[\w./-]+\.\w+)\n(?P<code>.*)", re.DOTALL)
 # The command may follow variables or `$(`, or be the container of that name.
 DOCKYARD_COMMAND = re.compile(
@@ -60,12 +63,7 @@ def code_blocks(page: str, text: str) -> Iterator[CodeBlock]:
 
 
 def find_problems(block: CodeBlock) -> list[str]:
-    includes = [INCLUDE.fullmatch(line) for line in block.code.splitlines() if line]
     excerpt = EXCERPT.fullmatch(block.code)
-    if all(includes):
-        return [
-            f"{match['path']} does not exist" for match in includes if match and not (ROOT / match["path"]).exists()
-        ]
     if block.language == "sh":
         return list(shell_problems(block.code))
     if excerpt and (ROOT / excerpt["path"]).is_file():
@@ -74,7 +72,7 @@ def find_problems(block: CodeBlock) -> list[str]:
     is_run = excerpt is not None and (block.page, excerpt["path"]) == RUN_EXAMPLE
     if is_run or block.language == "mermaid" or (block.page, block.language) in TESTED_BLOCKS:
         return []
-    return ["nothing checks this block: include it, make it an excerpt, or test it and add it to TESTED_BLOCKS"]
+    return ["nothing checks this block: make it a copy or an excerpt, or test it and add it to TESTED_BLOCKS"]
 
 
 def is_excerpt(code: str, path: str) -> bool:
@@ -108,18 +106,24 @@ def command_line() -> Any:
     return load_all_commands()
 
 
-def test_every_code_block_is_included_or_checked() -> None:
-    blocks = [block for page in PAGES for block in code_blocks(page, (ROOT / page).read_text())]
+def test_every_code_block_is_checked() -> None:
+    """tests/transcripts/test_file_copies.py checks the copies of whole files."""
+    blocks = [block for page in PAGES for block in code_blocks(page, FILE_COPY.sub("", (ROOT / page).read_text()))]
     assert {(block.page, block.language) for block in blocks} >= TESTED_BLOCKS.keys()
     assert [f"{block.page}: {problem}\n{block.code}" for block in blocks for problem in find_problems(block)] == []
 
 
-def test_an_included_file_is_also_linked() -> None:
-    """GitHub does not expand an include."""
+def test_no_page_has_syntax_that_github_does_not_render() -> None:
+    pages = [*PAGES, *(str(path.relative_to(ROOT)) for path in [*ROOT.glob("*.md"), *ROOT.glob("[a-z]*/**/README.md")])]
+    lines = ((page, line) for page in pages for line in (ROOT / page).read_text().splitlines())
+    assert [(page, line) for page, line in lines if SITE_ONLY_SYNTAX.search(line)] == []
+
+
+def test_a_generated_page_links_to_its_source() -> None:
+    """On GitHub, the generated part is missing."""
     for page in PAGES:
         text = (ROOT / page).read_text()
-        paths = [match["path"] for block in code_blocks(page, text) for match in INCLUDE.finditer(block.code)]
-        assert [path for path in paths if f"{path})" not in text] == [], page
+        assert "<!-- make docs:" not in text or re.search(r"\]\([./]+/(libs|proto)/", text), page
 
 
 def test_the_tests_of_blocks_name_their_pages() -> None:
@@ -147,8 +151,7 @@ def test_the_examples_in_docstrings_are_python() -> None:
     ("language", "code"),
     [
         ("python", "print(1)\n"),
-        ("python", '--8<-- "no/such/file.py"\n'),
-        ("python", '--8<-- "Makefile:1:5"\n'),
+        ("python", ""),
         ("python", "# examples/travel/contracts.py\nclass Unknown(BaseModel):\n"),
         ("python", "# examples/travel/contracts.py\nclass SeatRequest(BaseModel):\nclass RoomRequest(BaseModel):\n"),
         ("sh", "dockyard tx explain ID\n"),

@@ -33,7 +33,11 @@ LONGER_WAITS = {
     "wait=10": "wait=60",
     '"wait_seconds": 10': '"wait_seconds": 25',
 }
-SHORTER_COMMANDS = {"make demo": "make demo ARGS='--orders 60'", "bench --seconds 5": "bench --seconds 1"}
+SHORTER_COMMANDS = {
+    "make demo": "make demo ARGS='--orders 60'",
+    "make test": "make test ARGS=tests/docs/test_builder.py",
+    "bench --seconds 5": "bench --seconds 1",
+}
 
 # What each command in the README's table of patterns must print. For `order place`, this includes the order's trace.
 PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
@@ -208,6 +212,12 @@ def test_authentication_and_tracing_commands_work(shell: DocumentedCommandRunner
     # On a busy machine, the request returns before the checkout has ended, and the command then polls.
     spans = [span.removesuffix(" rejected 201") for span in spans]
     shell.check(example.commands, spans)
+
+
+def test_the_quick_start_begins_with_the_demo_and_the_tests() -> None:
+    first_block = BLOCK.search((ROOT / "README.md").read_text().partition("\n## Quick start\n")[2])
+    assert first_block
+    assert re.fullmatch(r"make demo +# .*\d minutes.*\nmake test +# .*\d minutes.*\n", first_block["commands"])
 
 
 def test_every_row_of_the_pattern_table_is_tested() -> None:

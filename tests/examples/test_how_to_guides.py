@@ -1,4 +1,4 @@
-"""Tests of the code that the how-to guides include, and of the commands that they name."""
+"""Tests of the code that the how-to guides show, and of the commands that they name."""
 
 import base64
 import json

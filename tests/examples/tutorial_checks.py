@@ -9,13 +9,15 @@ from pathlib import Path
 from dockyard_cli.local.service_config import find_free_offset
 from dockyard_cli.system import System
 from tests.architecture.source_files import ROOT
+from tests.docs.file_copies import FILE_COPY
 from tests.examples.travel_copy import TRAVEL
 from tests.examples.user_shell import UserShell, user_shell
 from tests.waiting import eventually
 
 TUTORIAL = ROOT / "docs/tutorial"
 PAGES = ["index.md", "first-service.md", "participants.md", "saga.md", "read-model.md", "testing.md", "crash.md"]
-BLOCK = re.compile(r"^```(?P<info>[^\n]+)\n(?P<body>.*?)^```\n(?:\n```text\n(?P<output>.*?)^```\n)?", re.M | re.S)
+COMMANDS = r"^```sh\n(?P<commands>.*?)^```\n(?:\n```text\n(?P<output>.*?)^```\n)?"
+BLOCK = re.compile(f"{FILE_COPY.pattern}|{COMMANDS}", FILE_COPY.flags)
 PORT = re.compile(r"(?<=127\.0\.0\.1:)[89]2\d\d")
 TRIP_ID = re.compile(r"trip_[0-9a-f]{32}")
 # What differs between two runs: ids, dates, times, durations, and the numbers and bars of a trace or a timeline.
@@ -35,11 +37,10 @@ class Reader:
 
     def follow(self, page: str) -> None:
         for block in BLOCK.finditer(page):
-            if block["info"] == "sh":
-                self._run(block["body"], block["output"] or "")
+            if block["name"]:
+                (self._shell.directory / block["name"]).write_text(block["code"])
             else:
-                (name,), (source,) = re.findall('title="(.+)"', block["info"]), re.findall('"(.+)"', block["body"])
-                (self._shell.directory / name).write_text((ROOT / source).read_text())
+                self._run(block["commands"], block["output"] or "")
 
     def _run(self, commands: str, expected: str) -> None:
         commands = self._move_ports(commands).replace("dockyard up", f"dockyard up --port-offset {self._port_offset}")

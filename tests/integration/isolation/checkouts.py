@@ -1,4 +1,4 @@
-"""Three small checkout sagas that differ in how they change the stock. docs/isolation.md includes them."""
+"""Three small checkout sagas that differ in how they change the stock. docs/isolation.md shows them."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -60,7 +60,6 @@ def restoring_checkout(book_shipment: BookShipment) -> Saga[Order]:
     """Declare a checkout with a bug: its compensation writes back the value that the step read."""
     saga = Saga("restoring", input=Order)
 
-    # --8<-- [start:restore]
     @saga.local()
     async def deduct(tx: Transaction, run: Run) -> Before:
         return take(await select_for_update(tx), run.input.quantity)
@@ -70,7 +69,6 @@ def restoring_checkout(book_shipment: BookShipment) -> Saga[Order]:
         stock = await select_for_update(tx)
         stock.on_hand = before.on_hand  # Wrong: overwrites every change since `deduct`.
 
-    # --8<-- [end:restore]
     add_shipping_step(saga, book_shipment)
     return saga
 
@@ -83,13 +81,11 @@ def commutative_checkout(book_shipment: BookShipment) -> Saga[Order]:
     async def deduct(tx: Transaction, run: Run) -> Before:
         return take(await select_for_update(tx), run.input.quantity)
 
-    # --8<-- [start:commutative]
     @deduct.compensate
     async def restock(tx: Transaction, run: Run, before: Before) -> None:
         stock = await select_for_update(tx)
         stock.on_hand += run.input.quantity
 
-    # --8<-- [end:commutative]
     add_shipping_step(saga, book_shipment)
     return saga
 
@@ -98,7 +94,6 @@ def locking_checkout(book_shipment: BookShipment) -> Saga[Order]:
     """Declare the restoring checkout with a semantic lock, which keeps other sagas away until the outcome is known."""
     saga = Saga("locking", input=Order, retry=PATIENT_RETRY)
 
-    # --8<-- [start:semantic-lock]
     @saga.local()
     async def deduct(tx: Transaction, run: Run) -> Before:
         stock = await select_for_update(tx)
@@ -120,5 +115,4 @@ def locking_checkout(book_shipment: BookShipment) -> Saga[Order]:
         stock = await select_for_update(tx)
         stock.locked_by = None
 
-    # --8<-- [end:semantic-lock]
     return saga

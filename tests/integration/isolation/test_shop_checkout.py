@@ -89,7 +89,6 @@ def shop(harness: CoordinationHarness) -> Shop:
 
 
 @pytest.mark.parametrize("mode", ["orchestrated", "choreographed"])
-# --8<-- [start:dirty-read]
 def test_saga_exposes_effects_that_it_later_compensates(shop: Shop, mode: str) -> None:
     with shop.order_a_waiting_at_shipping(mode, on_hand=1, quantity=1):
         assert shop.stock() == {"sold": 1}
@@ -99,10 +98,8 @@ def test_saga_exposes_effects_that_it_later_compensates(shop: Shop, mode: str) -
 
     assert shop.stock() == {"on_hand": 1}
     assert shop.statement() == ["charge", "refund"]
-    # --8<-- [end:dirty-read]
 
 
-# --8<-- [start:tcc]
 def test_tcc_hides_the_charge_but_its_hold_still_rejects_another_order(shop: Shop) -> None:
     with shop.order_a_waiting_at_shipping("tcc", on_hand=1, quantity=1):
         assert shop.stock() == {"reserved": 1}
@@ -112,10 +109,8 @@ def test_tcc_hides_the_charge_but_its_hold_still_rejects_another_order(shop: Sho
 
     assert shop.stock() == {"on_hand": 1}
     assert shop.statement() == []
-    # --8<-- [end:tcc]
 
 
-# --8<-- [start:two-phase]
 def test_two_phase_commit_makes_another_order_wait_for_the_outcome(shop: Shop) -> None:
     with shop.order_a_waiting_at_shipping("twophase", on_hand=1, quantity=1):
         assert shop.stock() == {"on_hand": 1}
@@ -126,7 +121,6 @@ def test_two_phase_commit_makes_another_order_wait_for_the_outcome(shop: Shop) -
     assert shop.outcome(order_b) == "confirmed"
     assert shop.stock() == {"sold": 1}
     assert shop.statement() == []
-    # --8<-- [end:two-phase]
 
 
 @pytest.mark.parametrize("mode", SAFE_COORDINATIONS)

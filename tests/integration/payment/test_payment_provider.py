@@ -77,7 +77,6 @@ async def authorise_payment(provider: PaymentProvider, transaction_id: str = "t1
     return build_payment(transaction_id, reference=reference)
 
 
-# --8<-- [start:repeatable]
 async def test_every_request_can_be_repeated(psp: httpx.AsyncClient) -> None:
     async with open_provider(str(psp.base_url)) as provider:
         assert await provider.charge(build_payment(), "tok_ok") == await provider.charge(build_payment(), "tok_ok")
@@ -93,7 +92,6 @@ async def test_every_request_can_be_repeated(psp: httpx.AsyncClient) -> None:
         ("captured", 4900),
         ("voided", 0),
     ]
-    # --8<-- [end:repeatable]
 
 
 def find_flaky_transaction(first: SimulatedBehaviour) -> str:
