@@ -11,6 +11,7 @@ from packaging.utils import canonicalize_name
 
 from tests.architecture.source_files import ROOT, defined_names, files, text_files
 from tests.checks.stages import STAGES
+from tests.docs.file_copies import FILE_COPY
 
 THIS_FILE = "tests/architecture/test_repo_hygiene.py"
 # The package registry is configured on the machine, never in the repository.
@@ -150,7 +151,8 @@ def test_documents_have_no_broken_links() -> None:
 def test_documents_name_files_and_functions_that_exist() -> None:
     wrong = []
     for path, text in markdown_pages():
-        for match in MENTION.finditer(text):
+        # The caption of a copy names a file in the reader's project.
+        for match in MENTION.finditer(FILE_COPY.sub("", text)):
             target = ROOT / match["path"]
             known = target.exists() and (not match["name"] or match["name"] in defined_names(target))
             if not known:
