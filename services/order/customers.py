@@ -4,6 +4,7 @@ A customer's row lists the orders that were unfinished when it was last written.
 looks up their latest events in the event store. Deciding an order therefore needs neither a write nor this lock.
 """
 
+from bisect import insort
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -22,18 +23,9 @@ FAILURE_WINDOW, WAITED_FAILURE_WINDOW = timedelta(hours=1), timedelta(hours=24)
 UNFINISHED_RETRY_AFTER_SECONDS = 1.0
 # The events after which an order needs no more work, unless its customer cancels it.
 FINISHING_EVENTS = frozenset({"OrderConfirmed", "OrderShipped", "CancelRejected", "OrderRejected", "OrderCancelled"})
-# The rejections that a customer can cause at will, after the order has held stock or has tried a card.
-FAILURE_REASONS = frozenset(
-    {
-        "card-declined",
-        "charge-blocked",
-        "confirmation-declined",
-        "confirmation-required",
-        "insufficient-funds",
-        "provider-rejected",
-        "unknown-card",
-        "zone-not-served",
-    }
+# Every other rejection counts. These occur before an order holds anything, in an outage, or by an operator's decision.
+UNCOUNTED_REASONS = frozenset(
+    {"out-of-stock", "unknown-product", "unavailable", "checkout-timed-out", "compensated-by-operator", "force-closed"}
 )
 
 # Creates or locks rows, in id order to prevent deadlocks, and returns the latest event of each listed order. After a
@@ -89,7 +81,7 @@ class Customer:
     Attributes:
         erasure_id: Set while the customer is being erased.
         open_orders: By id, the version from which each unfinished order is followed.
-        failure_expiries: For each failed or cancelled order, when it stops counting.
+        failure_expiries: For each failed or cancelled order, when it stops counting, in ascending order.
     """
 
     customer_id: str
@@ -100,7 +92,7 @@ class Customer:
     def check_limits(self, now: datetime) -> None:
         """Raise `CustomerLimitError` if the customer may not place another order now."""
         unfinished_max, failed_max = service.settings.unfinished_orders_max, service.settings.failed_orders_per_hour_max
-        self.failure_expiries = sorted(time for time in self.failure_expiries if time > now)
+        self.failure_expiries = [time for time in self.failure_expiries if time > now]
         if len(self.failure_expiries) >= failed_max:
             refusal = OverloadedError(
                 f"{failed_max} of your orders have failed or were cancelled recently",
@@ -121,6 +113,14 @@ class Customer:
         """Count an order whose checkout or cancellation starts in this transaction."""
         self.open_orders[order.id] = order.version
         tx.defer(_save, self)
+
+    def add_failure(self, at: datetime, window: timedelta) -> None:
+        """Count a failed or cancelled order.
+
+        A cancellation is never refused, so it can exceed the limit. Its window then starts when an earlier one ends.
+        """
+        failed_max, expiries = service.settings.failed_orders_per_hour_max, self.failure_expiries
+        insort(expiries, window + (max(at, expiries[-failed_max]) if len(expiries) >= failed_max else at))
 
 
 async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None:
@@ -152,13 +152,14 @@ def _get_locked(tx: Transaction) -> dict[str, Customer]:
 def _count_order(customer: Customer, row: Any) -> None:
     if row["order_id"] is None:
         return
+    # TCC tries the card even if there is no stock, so any rejection counts.
+    is_counted = row["is_tcc"] or row["reason"] not in UNCOUNTED_REASONS
     if row["type"] not in FINISHING_EVENTS:
         customer.open_orders[row["order_id"]] = row["version"]
     elif row["has_waited"]:
-        customer.failure_expiries.append(row["recorded_at"] + WAITED_FAILURE_WINDOW)
-    # TCC tries the card even if there is no stock, so any rejection counts.
-    elif row["type"] == "OrderCancelled" or row["is_tcc"] or row["reason"] in FAILURE_REASONS:
-        customer.failure_expiries.append(row["recorded_at"] + FAILURE_WINDOW)
+        customer.add_failure(row["recorded_at"], WAITED_FAILURE_WINDOW)
+    elif row["type"] == "OrderCancelled" or (row["type"] == "OrderRejected" and is_counted):
+        customer.add_failure(row["recorded_at"], FAILURE_WINDOW)
 
 
 async def _save(connection: Connection, changed: Sequence[Customer]) -> None:

@@ -6,7 +6,11 @@ from datetime import timedelta
 import pytest
 from prometheus_client import REGISTRY
 
-from order.customers import FAILURE_REASONS, lock_customer
+from dockyard import DockyardError
+from dockyard.saga.admin.rules import COMPENSATED_BY_OPERATOR
+from dockyard.saga.log_entries import FaultKind
+from dockyard.saga.timeline import FORCE_CLOSED
+from order.customers import lock_customer
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
 from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
 from payment.domain import CHARGE_BLOCKED
@@ -105,13 +109,36 @@ async def test_every_kind_of_failure_counts_until_it_expires(orders: OrderHarnes
     assert [await let_pass(hours) for hours in (1, 22, 1)] == [[(3,)], [(1,)], [(0,)]]
 
 
-@pytest.mark.parametrize("reason", [*sorted(DECLINE_CODES), REQUEST_REJECTED, CHARGE_BLOCKED])
-def test_every_way_in_which_a_card_fails_is_counted(reason: str) -> None:
-    assert reason in FAILURE_REASONS
+async def test_a_rejection_counts_unless_its_reason_is_exempt(orders: OrderHarness) -> None:
+    reasons = ["no-capacity", "a-new-reason", "in-doubt", REQUEST_REJECTED, CHARGE_BLOCKED, *sorted(DECLINE_CODES)]
+    for reason in reasons:
+        await reject(orders, await orders.place(customer_id=reason), reason)
+        async with orders.service.transaction() as tx:
+            assert len((await lock_customer(tx, reason)).failure_expiries) == 1, reason
+
+
+async def test_cancellations_beyond_the_limit_count_for_longer(orders: OrderHarness) -> None:
+    paid = []
+    for _ in range(21):
+        paid.append(await orders.place())
+        await orders.confirm(paid[-1])
+    for order_id in paid:
+        await orders.cancel(order_id)
+        async with orders.service.transaction() as tx:
+            (await tx.load(Order, order_id)).cancel(tx.now)
+    with pytest.raises(DockyardError, match="10 of your orders") as refusal:
+        await orders.place()
+    assert 5400 < (refusal.value.retry_after_seconds or 0) <= 7200
 
 
 async def test_rejections_that_the_customer_did_not_cause_do_not_count(orders: OrderHarness) -> None:
-    for reason in ("out-of-stock", "no-capacity", "checkout-timed-out") * 2:
+    for reason in (
+        "out-of-stock",
+        FaultKind.UNAVAILABLE,
+        "checkout-timed-out",
+        COMPENSATED_BY_OPERATOR,
+        FORCE_CLOSED,
+    ) * 2:
         await reject(orders, await orders.place(), reason)
         await orders.place(CHOREOGRAPHED, "unicorn")
     assert await try_to_place(orders, 6) == ["done"] * 5 + [UNFINISHED]
