@@ -95,6 +95,8 @@ class AdmissionController:
     def check(self) -> None:
         """Reject new work early if the service has no capacity for it, without reserving a concurrency slot.
 
+        A caller that then refuses the request calls `count_rejection`.
+
         Raises:
             OverloadedError: If accepted work lags too far, or the queue is full.
         """
@@ -123,7 +125,12 @@ class AdmissionController:
                 await self._wait_in_queue(key)
         except OverloadedError:
             if not (is_replay and self._replay_checks.take() and await is_replay()):
+                self.count_rejection()
                 raise
+
+    def count_rejection(self) -> None:
+        """Count a refused request in the metrics. `acquire` and `slot` do this themselves."""
+        self._rejected_counter.inc()
 
     def release(self, key: Hashable, *, sample: bool = False) -> None:
         """Release the concurrency slot held under `key`, if any, and admit queued work.
@@ -185,7 +192,6 @@ class AdmissionController:
     def _record_rejection(self) -> OverloadedError:
         self._overloaded_until = self._clock.monotonic() + OVERLOAD_WINDOW_SECONDS
         self._limit.probe_if_stale()
-        self._rejected_counter.inc()
         return OverloadedError(
             f"too many {self._name} are in flight; retry later", retry_after_seconds=DEFAULT_RETRY_AFTER_SECONDS
         )

@@ -127,6 +127,7 @@ def install_early_rejection(app: FastAPI, operations: Collection[str], *, pass_r
         except OverloadedError as error:
             if pass_replays and IDEMPOTENCY_KEY in Headers(scope=scope) and possible_replays.take():
                 return None
+            get_admission_controller(app).count_rejection()
             response = to_problem_response(error, scope)
             metrics.HTTP_REQUESTS.labels(method, path, response.status_code).inc()
             return response
@@ -231,6 +232,7 @@ def priority(level: Priority) -> Dependency:
         state = get_service_app(request).state
         controller: AdmissionController | None = getattr(state, "admission_controller", None)
         if current_request().priority is Priority.SHEDDABLE and controller is not None and controller.is_overloaded:
+            controller.count_rejection()
             raise OverloadedError("the service is overloaded and rejects low-priority requests; retry later")
 
     return set_priority

@@ -7,7 +7,6 @@ that has lasted for a minute is likely to last about one more (Lindy's law; Elia
 from collections.abc import Mapping
 
 from dockyard.errors import OverloadedError
-from dockyard.telemetry import metrics
 
 RETRY_AFTER_SECONDS_MIN = 1.0
 RETRY_AFTER_SECONDS_MAX = 60.0
@@ -17,7 +16,7 @@ class Backpressure:
     """A backpressure check that rejects new work while any backlog lags by more than its limit.
 
     Args:
-        name: The kind of work, for error messages and metrics: ``"trips"``.
+        name: The kind of work, for error messages: ``"trips"``.
         lag_seconds_max: The highest acceptable lag of each backlog.
         lag_seconds: The current lag of each backlog. Background tasks keep this mapping up to date.
     """
@@ -26,7 +25,6 @@ class Backpressure:
         self._name = name
         self._lag_seconds_max = lag_seconds_max
         self._lag_seconds = lag_seconds
-        self._rejected_counter = metrics.REQUESTS_REJECTED.labels(name)
 
     def check(self) -> None:
         """Raise `OverloadedError` if any backlog of accepted work is older than its limit, naming the oldest."""
@@ -34,7 +32,6 @@ class Backpressure:
         lagging = [(lags[name], name) for name, limit in self._lag_seconds_max.items() if lags.get(name, 0.0) > limit]
         if lagging:
             seconds, backlog = max(lagging)
-            self._rejected_counter.inc()
             raise OverloadedError(
                 f"new {self._name} are rejected because the backlog '{backlog}' lags by {seconds:.0f} s; retry later",
                 code="backpressure",

@@ -6,12 +6,17 @@ from contextlib import asynccontextmanager
 import httpx
 import pytest
 from fastapi import Depends, Security
+from prometheus_client import REGISTRY
 
 from dockyard import IdempotencyKey, Service, ServiceSettings, Transaction, authenticate, rate_limit
-from dockyard.errors import RateLimitedError
-from dockyard.resilience import admit
+from dockyard.errors import OverloadedError, RateLimitedError
+from dockyard.resilience import AdmissionController, admit
+from dockyard.resilience.admission_http import priority
+from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.gcra import REPLAY_QUOTA_FACTOR
+from dockyard.runtime.request_metadata import Priority
 from tests.conftest import DatabaseFactory
+from tests.fakes.manual_clock import ManualClock
 from tests.tokens import AUTH_SETTINGS, bearer
 
 
@@ -74,6 +79,51 @@ async def test_a_replay_uses_its_own_quota_and_needs_no_slot(settings: ServiceSe
         assert await post("b", "c", "a", "b") == [200, 429, 200, 200]
         assert await post("a", path="/searches") == [429]
         assert (await post(*"a" * 2 * REPLAY_QUOTA_FACTOR))[-1] == 429
+
+
+async def test_each_refused_request_is_counted_once_and_a_replay_is_not(settings: ServiceSettings) -> None:
+    service, lags = Service[ServiceSettings]("trips"), {"outbox": 0.0}
+    backpressure = Backpressure("counted", {"outbox": 1.0}, lags)
+    service.admission_control(
+        lambda context: AdmissionController(
+            "counted", capacity=1, latency_seconds_max=300, clock=ManualClock(), backpressure=backpressure
+        ),
+        reject_early=["POST /early"],
+        pass_replays=True,
+    )
+
+    @service.command()
+    async def request_trip(tx: Transaction, request: None) -> None: ...
+
+    @service.app.post("/early", dependencies=[Security(authenticate), Depends(admit)])
+    @service.app.post("/late", dependencies=[Security(authenticate), Depends(admit)])
+    @service.app.post("/optional", dependencies=[Security(authenticate), Depends(priority(Priority.SHEDDABLE))])
+    async def create_trip(key: IdempotencyKey) -> None:
+        await request_trip(None, key=key)
+
+    def count() -> float:
+        return REGISTRY.get_sample_value("dockyard_requests_rejected_total", {"component": "counted"}) or 0
+
+    async def post(path: str, key: str = "") -> tuple[int, float]:
+        before = count()
+        response = await client.post(path, headers={"Idempotency-Key": key} if key else {})
+        return response.status_code, count() - before
+
+    async def check_refusals() -> None:
+        assert [await post("/early"), await post("/early", "new"), await post("/late", "new")] == [(429, 1)] * 3
+        assert await post("/early", "stored") == (200, 0)
+        before = count()
+        with pytest.raises(OverloadedError):
+            await service.admission.acquire("as a gRPC servicer does")
+        assert count() == before + 1
+
+    async with run(service, settings) as client:
+        assert await post("/early", "stored") == (200, 0)
+        async with service.admission.slot():
+            await check_refusals()
+            assert await post("/optional", "new") == (429, 1)
+        lags["outbox"] = 2.0
+        await check_refusals()
 
 
 @pytest.mark.parametrize("uses_the_key", [True, False])
