@@ -143,6 +143,11 @@ def health_stub(channel: grpc.Channel) -> Any:
     return health_pb2_grpc.HealthStub(channel)
 
 
+def watch_health(channel: grpc.Channel, client: httpx.Client) -> Any:
+    metadata = (("authorization", client.headers["authorization"]),)
+    return health_stub(channel).Watch(health_pb2.HealthCheckRequest(), metadata=metadata)
+
+
 class TestTwoReplicas:
     """Tests that share a shop with two replicas of the order service."""
 
@@ -191,15 +196,14 @@ class TestTwoReplicas:
         assert client.get("/v1/orders", headers={"host": "attacker.example"}).json()["code"] == "host-not-allowed"
         assert client.get("/metrics", headers={"host": "order-admin:8121"}).status_code == 404
 
-    def test_one_client_cannot_take_every_grpc_stream(self, channel: grpc.Channel) -> None:
-        watch = health_pb2.HealthCheckRequest()
-        streams = [health_stub(channel).Watch(watch) for _ in range(4 * STREAMS_MAX)]
+    def test_one_client_cannot_take_every_grpc_stream(self, channel: grpc.Channel, client: httpx.Client) -> None:
+        streams = [watch_health(channel, client) for _ in range(4 * STREAMS_MAX)]
         with pytest.raises(grpc.RpcError, match="RESOURCE_EXHAUSTED"):
             [next(stream) for stream in streams]
         # Without this option, the two channels would share a connection.
         options = [GRPC_NO_PROXY, ("grpc.use_local_subchannel_pool", 1)]
         with grpc.insecure_channel(ORDER_GRPC_ADDRESS, options) as other:
-            assert next(health_stub(other).Watch(watch)).status == health_pb2.HealthCheckResponse.SERVING
+            assert next(watch_health(other, client)).status == health_pb2.HealthCheckResponse.SERVING
 
     def test_hostile_clients_cannot_exhaust_a_services_memory(self, project: ComposeProject) -> None:
         """Attack the inventory service, whose container has a memory limit. Neither it nor the gateway is killed."""
@@ -220,9 +224,11 @@ class TestTwoReplicas:
                 assert eventually(is_served), attack
                 assert {name: project.state(name)["StartedAt"] for name in before} == before, attack
 
-    def test_slow_client_drill(self, project: ComposeProject, channel: grpc.Channel, tmp_path: Path) -> None:
+    def test_slow_client_drill(
+        self, project: ComposeProject, channel: grpc.Channel, client: httpx.Client, tmp_path: Path
+    ) -> None:
         """Hold 3,000 slow and silent connections. They reach no replica, and orders and a gRPC stream continue."""
-        stream = health_stub(channel).Watch(health_pb2.HealthCheckRequest())
+        stream = watch_health(channel, client)
         next(stream)
         with background_orders(project, tmp_path) as summaries:
             with open_connections(ORDER_PORT, SLOW_CLIENTS) as connections:

@@ -50,7 +50,7 @@ def allow_users(*scopes: str) -> Callable[[F], F]:
 
 
 def allow_anyone(method: F) -> F:
-    """Allow any client to call a gRPC method, without a token."""
+    """Allow any client to call a unary gRPC method, without a token. On a streaming method, it stops the startup."""
     return _allow_clients(method, anyone=True)
 
 
@@ -76,6 +76,14 @@ def read_rules(service_name: str, servicer: object) -> Mapping[str, AccessRule]:
 def find_undeclared_methods(rules: Mapping[str, AccessRule]) -> Iterator[str]:
     """Yield the name of each method that allows no caller."""
     return (name for name, rule in rules.items() if rule == AccessRule())
+
+
+def find_anonymous_streams(rules: Mapping[str, AccessRule]) -> Iterator[str]:
+    """Yield the name of each streaming method that needs no token."""
+    for name, rule in rules.items():
+        method = descriptor_pool.Default().FindMethodByName(name.replace("/", "."))
+        if rule.anyone and (method.client_streaming or method.server_streaming):
+            yield name
 
 
 def _get_rule(method: object) -> AccessRule:

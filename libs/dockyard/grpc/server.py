@@ -19,7 +19,7 @@ from opentelemetry.trace import SpanKind
 from dockyard.errors import DockyardError, ceil_ms, get_retry_after
 from dockyard.grpc.call_memory import CallMemory, GrpcMemoryLimiter, ServicerContext, wrap_deserializer, wrap_serializer
 from dockyard.grpc.errors import to_rich_status, to_status_code
-from dockyard.grpc.standard_services import V1, V1ALPHA, HealthServicer, enable_reflection
+from dockyard.grpc.standard_services import HEALTH_CHECKS, V1, V1ALPHA, HealthServicer, enable_reflection
 from dockyard.grpc.stream_limits import CallAdmitter, GrpcStreamLimiter
 from dockyard.grpc.validation import validate_message
 from dockyard.runtime.caller import Caller
@@ -49,7 +49,7 @@ REQUEST_BYTES_MAX = 256 * 1024
 # The limit for a batch from another service: 128 commands, each with 100 items and 8 KiB of baggage.
 BATCH_REQUEST_BYTES_MAX = 2560 * 1024
 # The limit for a health check or a reflection request. Reflection repeats the request in its response.
-OPEN_REQUEST_BYTES_MAX = 4 * 1024
+STANDARD_REQUEST_BYTES_MAX = 4 * 1024
 # The limit for a response. It holds a page of 200 resources with 100 items each.
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 # The same limit as for HTTP headers. By default gRPC randomly rejects calls above 8 KiB, which baggage alone can reach.
@@ -75,8 +75,7 @@ PENDING_CALLS_MAX = CONCURRENT_STREAMS_MAX
 RETRY_PUSHBACK_KEY = "grpc-retry-pushback-ms"
 # The status codes that mark a server span as failed, according to OpenTelemetry's conventions for gRPC.
 SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
-# Probes and tools call these without credentials.
-OPEN_SERVICES = frozenset({health.SERVICE_NAME, V1, V1ALPHA})
+STANDARD_SERVICES = frozenset({health.SERVICE_NAME, V1, V1ALPHA})
 
 log = get_logger(__name__)
 _monotonic = SystemClock().monotonic
@@ -112,7 +111,8 @@ class _Interceptor(grpc.aio.ServerInterceptor):
             return None
         method = details.method.removeprefix("/")
         admit = partial(self._admit, method, is_client_stream=handler.request_streaming)
-        size_max = OPEN_REQUEST_BYTES_MAX if _is_open(method) else self._memory.request_bytes_max
+        is_standard = method.partition("/")[0] in STANDARD_SERVICES
+        size_max = STANDARD_REQUEST_BYTES_MAX if is_standard else self._memory.request_bytes_max
         deserializer = wrap_deserializer(handler.request_deserializer, size_max)
         serializer = wrap_serializer(handler.response_serializer)
         wrapped: grpc.RpcMethodHandler[Any, Any]
@@ -131,7 +131,7 @@ class _Interceptor(grpc.aio.ServerInterceptor):
     async def _admit(self, method: str, context: ServicerContext, *, is_client_stream: bool) -> CallMemory:
         """Authorise a call, record its caller in the request metadata, and reserve its memory."""
         caller, call_bytes = None, self._memory.measure_call(context)
-        if not _is_open(method):
+        if method not in HEALTH_CHECKS:
             with self._memory.verifying(context, call_bytes):
                 caller = await self._authorise(method, context)
             request = current_request()
@@ -141,17 +141,13 @@ class _Interceptor(grpc.aio.ServerInterceptor):
         return self._memory.admit(context, caller, call_bytes, is_client_stream=is_client_stream)
 
 
-def _is_open(method: str) -> bool:
-    return method.partition("/")[0] in OPEN_SERVICES
-
-
 def _wrap_unary(
     method: str, handler: UnaryHandler, admit: CallAdmitter, serialize: Callable[[Any], bytes]
 ) -> UnaryHandler:
     duration = metrics.GRPC_DURATION_SECONDS.labels(method)
     # The commands of a batch are validated and rejected individually, by the batch handler.
     is_batch = method.endswith("/ExecuteBatch")
-    is_health_check = method.startswith(f"{health.SERVICE_NAME}/")
+    is_health_check = method in HEALTH_CHECKS
 
     async def read_valid_request(call: CallMemory, context: ServicerContext) -> Any:
         request = await call.read_request(context)
@@ -256,7 +252,7 @@ def create_server(
     Args:
         service_names: The full names of the services, for health checks, reflection and metrics.
         add_servicers: Registers the servicers on the server.
-        authorise: Runs before every call, except health checks and reflection.
+        authorise: Runs before every call, except a unary health check.
         connection_options: Port sharing, the maximum connection age and the memory budget.
         request_bytes_max: The size limit for a request message.
 

@@ -15,6 +15,10 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 # Newer clients try reflection v1 first, but `grpcio-reflection` implements only v1alpha.
 V1ALPHA = reflection.SERVICE_NAME
 V1 = V1ALPHA.replace("v1alpha", "v1")
+REFLECTION_METHODS = frozenset(f"{name}/ServerReflectionInfo" for name in (V1, V1ALPHA))
+# Probes call these unary methods without credentials.
+HEALTH_CHECKS = frozenset({"grpc.health.v1.Health/Check", "grpc.health.v1.Health/List"})
+HEALTH_WATCH = "grpc.health.v1.Health/Watch"
 
 Response = health_pb2.HealthCheckResponse
 

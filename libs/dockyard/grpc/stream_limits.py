@@ -9,7 +9,7 @@ from typing import Any, Self
 
 import grpc
 
-from dockyard.errors import DockyardError, InvalidRequestError
+from dockyard.errors import DockyardError, InvalidRequestError, OverloadedError
 from dockyard.grpc.call_memory import CallMemory, ServicerContext
 from dockyard.grpc.validation import validate_message
 from dockyard.runtime.request_metadata import current_request
@@ -110,10 +110,8 @@ class GrpcStreamLimiter:
             caller = current_request().caller
             connection = (context.peer(), caller.id if caller else "")
             if self._open_counts[connection] >= STREAMS_MAX:
-                await context.abort(
-                    grpc.StatusCode.RESOURCE_EXHAUSTED,
-                    f"a connection may have at most {STREAMS_MAX} streams: close one first",
-                )
+                refusal = OverloadedError(f"a connection may have at most {STREAMS_MAX} streams: close one first")
+                await self._abort(method, context, refusal)
             self._open_counts[connection] += 1
             try:
                 with (

@@ -1,6 +1,6 @@
 """A service's REST and gRPC APIs: their access rules, limits and readiness, and the port that serves each."""
 
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -10,12 +10,13 @@ from fastapi import APIRouter, FastAPI, Query
 
 from dockyard.auth.declarations import has_only_own_authentication, require_access_rules
 from dockyard.auth.grpc_guards import ServicerContext, authorise_client, authorise_service
-from dockyard.auth.grpc_rules import find_undeclared_methods, read_rules
+from dockyard.auth.grpc_rules import AccessRule, find_anonymous_streams, find_undeclared_methods, read_rules
 from dockyard.auth.routes import OPERATORS
 from dockyard.auth.tokens import TokenVerifier, open_verifier, require_issuer
 from dockyard.core.context import ServiceContext
 from dockyard.errors import InvalidRequestError, NotFoundError, RejectedError, StartupError
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Authoriser, ServerWithHealth, create_server
+from dockyard.grpc.standard_services import HEALTH_WATCH, REFLECTION_METHODS
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
 from dockyard.http.json_bodies import JsonLimits, StrictJsonRoute
 from dockyard.participant.commands import is_request_recorded
@@ -32,6 +33,10 @@ from dockyard.service.serve import ServiceComponents
 ARMED_SECONDS_MAX = 600.0
 # A rejection says that an attempt had no effect, which is true only before the call is sent.
 REJECTING_PREFIX = "saga.before-call:"
+# A client can fill an open stream with frames that no memory budget covers, so every stream needs a credential.
+STANDARD_STREAM_RULES = dict.fromkeys(
+    (HEALTH_WATCH, *REFLECTION_METHODS), AccessRule(user_scopes=(), callers=True, peers=True)
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,11 +95,7 @@ class ServiceApis:
         grpc_apis = context.get(self.create_grpc_apis)
         if grpc_apis.allows_users or not (is_embedded or has_only_own_authentication(self.app)):
             require_issuer(context.settings)
-        if methods := [*grpc_apis.find_undeclared()]:
-            raise StartupError(
-                f"there is no access rule for {', '.join(methods)}:"
-                " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
-            )
+        grpc_apis.check_rules()
 
     def create_components(self, context: ServiceContext) -> ServiceComponents:
         """Return the servers and tasks of a service that listens on its ports."""
@@ -159,16 +160,26 @@ class GrpcApis:
         self._rate_limit = rate_limit
         self._servicers = {item: item.create() for item in declared}
         self._rules = {item: read_rules(item.name, servicer) for item, servicer in self._servicers.items()}
-        self._all_rules = {name: rule for rules in self._rules.values() for name, rule in rules.items()}
+        self._declared_rules = {name: rule for rules in self._rules.values() for name, rule in rules.items()}
+        self._all_rules = self._declared_rules | STANDARD_STREAM_RULES
 
-    def find_undeclared(self) -> Iterator[str]:
-        """Yield the name of each method that does not declare an access rule."""
-        return find_undeclared_methods(self._all_rules)
+    def check_rules(self) -> None:
+        """Raise `StartupError` if a method has no access rule, or streams without a token."""
+        if methods := [*find_undeclared_methods(self._declared_rules)]:
+            raise StartupError(
+                f"there is no access rule for {', '.join(methods)}:"
+                " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
+            )
+        if methods := [*find_anonymous_streams(self._declared_rules)]:
+            raise StartupError(
+                f"an anonymous client could exhaust the memory through the streams of {', '.join(methods)}:"
+                " replace `@allow_anyone` with `@allow_users()`, or use a unary method"
+            )
 
     @property
     def allows_users(self) -> bool:
         """True if a method admits users with a token."""
-        return any(rule.user_scopes is not None for rule in self._all_rules.values())
+        return any(rule.user_scopes is not None for rule in self._declared_rules.values())
 
     def create_public_server(self) -> ServerWithHealth:
         """Create the server of the public port, which authenticates users."""
@@ -194,6 +205,10 @@ class GrpcApis:
             for item in served:
                 item.register(self._servicers[item], server)
 
+        async def authorise_call(method: str, context: ServicerContext) -> Caller | None:
+            is_open = settings.auth_development_key and method in REFLECTION_METHODS
+            return None if is_open else await authorise(method, context)
+
         settings = self._settings
         options = replace(
             GrpcServerConnectionOptions.from_shutdown_delay(
@@ -202,7 +217,7 @@ class GrpcApis:
             breakpoint_seconds=settings.breakpoint_seconds,
             memory_bytes=settings.request_memory_mib * MIB,
         )
-        return create_server([item.name for item in served], register_all, authorise, options, request_bytes_max)
+        return create_server([item.name for item in served], register_all, authorise_call, options, request_bytes_max)
 
 
 async def put_failpoint(

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Annotated, Any
 
 import grpc
@@ -58,16 +59,16 @@ def call(
     """
     if address.isidentifier():
         address = _find_address(home, address)
-    token = _choose_token(home, address, user, scopes or []) if method else ""
+    token = _choose_token(home, address, user, scopes or [])
     certificates = load_client_certificates()
     with (
         grpc.secure_channel(address, channel_credentials(certificates), [GRPC_NO_PROXY])
         if certificates
         else grpc.insecure_channel(address, [GRPC_NO_PROXY])
     ) as channel:
-        client = ReflectionClient(channel, address)
+        client = ReflectionClient(channel, address, tuple(bearer_headers(token).items()))
         if method:
-            response = client.call(method, request, tuple(bearer_headers(token).items()))
+            response = client.call(method, request)
             print_result(
                 response,
                 as_json,
@@ -119,16 +120,29 @@ class GrpcCallError(DockyardError):
         return text if reasons.isdisjoint(TOKEN_ERROR_CODES) else f"{text}; {describe_token_problem()}"
 
 
+class _StreamMetadata(grpc.StreamStreamClientInterceptor):
+    """An interceptor that adds metadata to the reflection calls, for which grpcio's client has no argument."""
+
+    def __init__(self, metadata: Sequence[tuple[str, str]]) -> None:
+        self._metadata = metadata
+
+    def intercept_stream_stream(self, continuation: Any, client_call_details: Any, request_iterator: Any) -> Any:
+        kept = ("method", "timeout", "credentials", "wait_for_ready", "compression")
+        details = {name: getattr(client_call_details, name) for name in kept}
+        return continuation(SimpleNamespace(**details, metadata=self._metadata), request_iterator)
+
+
 class ReflectionClient:
     """A client that lists and calls the methods of one gRPC server, using server reflection.
 
-    Its methods raise `UnavailableError` if the server is unreachable.
+    Every call sends `metadata`. Its methods raise `UnavailableError` if the server is unreachable.
     """
 
-    def __init__(self, channel: grpc.Channel, address: str) -> None:
-        self._channel = channel
+    def __init__(self, channel: grpc.Channel, address: str, metadata: Sequence[tuple[str, str]] = ()) -> None:
+        self._channel = grpc.intercept_channel(channel, _StreamMetadata(metadata))
+        self._metadata = metadata
         self._address = address
-        self._database = ProtoReflectionDescriptorDatabase(channel)
+        self._database = ProtoReflectionDescriptorDatabase(self._channel)
         self._pool = DescriptorPool(self._database)
 
     def list_methods(self) -> Iterator[str]:
@@ -137,8 +151,8 @@ class ReflectionClient:
         for service in sorted(self._database.get_services()):
             yield from (f"{service}/{method}" for method in self._pool.FindServiceByName(service).methods_by_name)
 
-    def call(self, name: str, request: str, metadata: Sequence[tuple[str, str]] = ()) -> dict[str, Any]:
-        """Call a unary gRPC method with a JSON request and metadata, and return the response as a dictionary.
+    def call(self, name: str, request: str) -> dict[str, Any]:
+        """Call a unary gRPC method with a JSON request, and return the response as a dictionary.
 
         Raises:
             InvalidRequestError: If the JSON does not match the method's request type, or the method streams.
@@ -160,7 +174,7 @@ class ReflectionClient:
             response_deserializer=GetMessageClass(method.output_type).FromString,
         )
         try:
-            response = invoke(message, timeout=CALL_TIMEOUT_SECONDS, metadata=metadata)
+            response = invoke(message, timeout=CALL_TIMEOUT_SECONDS, metadata=self._metadata)
         except grpc.RpcError as error:
             raise GrpcCallError(_error_to_dict(error)) from error
         return json_format.MessageToDict(response, preserving_proto_field_name=True)

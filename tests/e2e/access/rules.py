@@ -34,11 +34,13 @@ ANYONE, OPERATOR, READER = Rule("anyone"), Rule("user", "operator"), Rule("user"
 NO_SERVICE, FROM_ORDER = Rule("service"), Rule("service", services=("order",))
 
 _HEALTH = _allow(ANYONE, "GET /healthz", "GET /readyz")
-_GRPC_TOOLS = _allow(
+_OPEN_TOOLS = _allow(
     ANYONE,
-    *_methods("grpc.health.v1.Health", "Check List Watch"),
+    *_methods("grpc.health.v1.Health", "Check List"),
     *(f"grpc.reflection.{version}.ServerReflection/ServerReflectionInfo" for version in ("v1", "v1alpha")),
 )
+_WATCH = "grpc.health.v1.Health/Watch"
+_GRPC_TOOLS = {**_OPEN_TOOLS, _WATCH: Rule("user")}
 _ADMIN = {
     **_HEALTH,
     "GET /metrics": ANYONE,
@@ -48,7 +50,8 @@ _ADMIN = {
 }
 _PARTICIPANT = {**_HEALTH, "GET /v1/transactions/{transaction_id}/trail": READER}
 _PARTICIPANT_INTERNAL = {
-    **_GRPC_TOOLS,
+    **_OPEN_TOOLS,
+    _WATCH: FROM_ORDER,
     **_allow(FROM_ORDER, *_methods("dockyard.v1.ParticipantService", "Execute ExecuteBatch GetTrail")),
 }
 
@@ -102,7 +105,8 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         },
     },
     ("order", "internal gRPC"): {
-        **_GRPC_TOOLS,
+        **_OPEN_TOOLS,
+        _WATCH: Rule("service", services=PARTICIPANTS),
         **_allow(NO_SERVICE, *_methods("dockyard.v1.ParticipantService", "Execute ExecuteBatch GetTrail")),
         **_allow(
             Rule("service", services=PARTICIPANTS),
@@ -120,7 +124,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(Rule("user"), *_methods("shop.cart.v1.CartService", "GetCart EditCart CheckoutCart")),
     },
     ("cart", "admin HTTP"): _ADMIN,
-    ("cart", "internal gRPC"): _GRPC_TOOLS,
+    ("cart", "internal gRPC"): {**_OPEN_TOOLS, _WATCH: NO_SERVICE},
     ("inventory", "HTTP"): {
         **_PARTICIPANT,
         **_allow(_CATALOGUE, "GET /v1/products", "GET /v1/products/{sku}", "POST /v1/products"),

@@ -1,14 +1,18 @@
 """Tests that a service does not start while one of its routes or gRPC methods has no access rule."""
 
+import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Annotated, Any
 
+import grpc
 import pytest
 from fastapi import APIRouter, Depends, FastAPI, Security
 from fastapi.security import APIKeyHeader
 from fastapi.staticfiles import StaticFiles
+from grpc_health.v1.health_pb2 import HealthCheckRequest
+from grpc_health.v1.health_pb2_grpc import HealthStub
 from starlette.responses import Response
 from starlette.routing import BaseRoute
 
@@ -16,11 +20,16 @@ from dockyard import Caller, IdempotencyKey, Service, anonymous, authenticate
 from dockyard.auth import access_rule, allow_anyone, allow_users, protect
 from dockyard.auth.declarations import require_access_rules
 from dockyard.errors import StartupError
+from dockyard.participant.servicer import PARTICIPANT_SERVICE
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.urls import GRPC_NO_PROXY
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE
-from dockyard.v1 import coordination_pb2_grpc
+from dockyard.v1 import coordination_pb2_grpc, participant_pb2_grpc
+from dockyard_cli.commands.call import GrpcCallError, ReflectionClient
 from tests.conftest import DatabaseFactory
+from tests.integration.auth.issuer import Issuer
 from tests.running_service import run_service
-from tests.tokens import AUTH_SETTINGS
+from tests.tokens import AUTH_SETTINGS, PEER_METADATA, metadata
 
 
 @pytest.fixture
@@ -174,6 +183,59 @@ async def test_undeclared_grpc_method_stops_the_startup(url: str, servicer: Call
     ):
         async with run_service(service, url):
             pass
+
+
+class WithAnonymousStream(participant_pb2_grpc.ParticipantServiceServicer):
+    @allow_anyone
+    async def Execute(self, requests: Any, context: Any) -> Any:
+        pass
+
+    ExecuteBatch = GetTrail = Execute
+
+
+async def test_an_anonymous_streaming_method_stops_the_startup(url: str) -> None:
+    service = Service("lamps")
+    register = participant_pb2_grpc.add_ParticipantServiceServicer_to_server
+    service.add_servicer(PARTICIPANT_SERVICE, WithAnonymousStream, register)
+
+    with pytest.raises(StartupError, match=f"streams of {PARTICIPANT_SERVICE}/Execute: replace `@allow_anyone`"):
+        async with run_service(service, url):
+            pass
+
+
+@pytest.mark.parametrize("is_development", [True, False])
+async def test_standard_streams_need_a_credential_except_reflection_in_development(
+    url: str, is_development: bool
+) -> None:
+    def probe(address: str, metadata: Any) -> list[str]:
+        """Return the results of a health check, a health watch, and reflection as `dockyard call` uses it."""
+        results = []
+        with grpc.insecure_channel(address, [GRPC_NO_PROXY]) as channel:
+            health: Any = HealthStub(channel)
+            for call in (
+                lambda: health.Check(HealthCheckRequest(), metadata=metadata),
+                lambda: next(health.Watch(HealthCheckRequest(), metadata=metadata)),
+                lambda: list(ReflectionClient(channel, address, metadata).list_methods()),
+            ):
+                try:
+                    results.append("OK" if call() else "empty")
+                except (grpc.RpcError, GrpcCallError) as error:
+                    results.append("refused" if "UNAUTHENTICATED" in str(error) else str(error))
+        return results
+
+    issuer = Issuer(SystemClock())
+    async with issuer.serving():
+        settings: Any = {} if is_development else {"auth_issuer": issuer.url, "auth_development_key": ""}
+        user = metadata("ada") if is_development else (("authorization", f"Bearer {issuer.sign()}"),)
+        async with (
+            run_service(Service("lamps"), url, background_tasks=True, **settings) as lamps,
+            lamps.serve_grpc("public") as public,
+            lamps.serve_grpc("internal") as internal,
+        ):
+            for address, credential in ((public, user), (internal, PEER_METADATA)):
+                anonymous_results = await asyncio.to_thread(probe, address, ())
+                assert anonymous_results == ["OK", "refused", "OK" if is_development else "refused"]
+                assert await asyncio.to_thread(probe, address, credential) == ["OK"] * 3
 
 
 def test_allow_users_without_parentheses_is_an_error() -> None:

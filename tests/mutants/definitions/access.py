@@ -31,8 +31,8 @@ MUTANTS = (
     Mutant(
         "gRPC streams are not authorised",
         "libs/dockyard/grpc/server.py",
-        "if not _is_open(method):",
-        "if not _is_open(method) and not is_client_stream:",
+        "if method not in HEALTH_CHECKS:",
+        "if method not in HEALTH_CHECKS and not is_client_stream:",
         (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
     ),
     Mutant(
